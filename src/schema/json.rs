@@ -76,6 +76,14 @@ impl Json {
         }
     }
 
+    /// A number within the range of the type, or one of the values that JSON can only hold as strings.
+    pub(super) fn float<T: std::str::FromStr + Into<f64> + Copy>(&self) -> Option<T> {
+        match self.as_str() {
+            Some(word @ ("NaN" | "Infinity" | "-Infinity")) => word.parse().ok(),
+            _ => self.number().filter(|it: &T| (*it).into().is_finite()),
+        }
+    }
+
     /// The value for a message, in constant time.
     pub(super) fn describe(&self) -> String {
         match self {
@@ -152,6 +160,15 @@ pub(super) fn write_string(text: impl Iterator<Item = char>, out: &mut String) {
         }
     }
     out.push('"');
+}
+
+pub(super) fn write_float(value: impl Into<f64> + fmt::Debug + Copy, out: &mut String) {
+    match value.into() {
+        f64::INFINITY => out.push_str("\"Infinity\""),
+        f64::NEG_INFINITY => out.push_str("\"-Infinity\""),
+        wide if wide.is_nan() => out.push_str("\"NaN\""),
+        _ => _ = write!(out, "{value:?}"),
+    }
 }
 
 /// Escapes the control characters that JSON allows, because terminals obey them.

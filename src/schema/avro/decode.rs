@@ -2,7 +2,7 @@
 //!
 //! The JSON is that of the specification, with two changes for readers: a nullable value is not wrapped in its type's name, and a decimal is a number.
 
-use std::fmt::{Debug, Write as _};
+use std::fmt::Write as _;
 
 use super::super::json;
 use super::super::limits::{self, Error, refuse};
@@ -86,8 +86,8 @@ impl<'a> Decoder<'a> {
                 }
                 _ = write!(self.out, "{value}");
             }
-            Kind::Float => write_float(f32::from_le_bytes(self.array()?), &mut self.out),
-            Kind::Double => write_float(f64::from_le_bytes(self.array()?), &mut self.out),
+            Kind::Float => json::write_float(f32::from_le_bytes(self.array()?), &mut self.out),
+            Kind::Double => json::write_float(f64::from_le_bytes(self.array()?), &mut self.out),
             Kind::String => json::write_string(self.string()?.chars(), &mut self.out),
             Kind::Bytes => {
                 take_size(&mut self.input).and_then(|size| self.bytes(size, of.decimal))?;
@@ -157,14 +157,5 @@ impl<'a> Decoder<'a> {
         }
         self.out.push(if is_map { '}' } else { ']' });
         Ok(())
-    }
-}
-
-fn write_float(value: impl Into<f64> + Debug + Copy, out: &mut String) {
-    match value.into() {
-        f64::INFINITY => out.push_str("\"Infinity\""),
-        f64::NEG_INFINITY => out.push_str("\"-Infinity\""),
-        wide if wide.is_nan() => out.push_str("\"NaN\""),
-        _ => _ = write!(out, "{value:?}"),
     }
 }

@@ -3,7 +3,7 @@
 use super::super::json::{Json, Order};
 use super::super::limits::{self, Error, NESTING_MAX, STEPS_MAX, quoted, refuse};
 use super::super::wire::{put_long, put_size};
-use super::types::{Decimal, Field, Kind, Type, TypeId, Types, non_finite};
+use super::types::{Decimal, Field, Kind, Type, TypeId, Types};
 
 /// Defaults can make a record much larger than its JSON.
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -187,19 +187,13 @@ fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// `None` if the value is not of the type.
 fn scalar(of: &Type, value: &Json, out: &mut Vec<u8>) -> Option<()> {
-    let special = value.as_str().and_then(non_finite);
     match (&of.kind, value) {
         (Kind::Null, Json::Null) => {}
         (Kind::Boolean, Json::Bool(value)) => out.push(u8::from(*value)),
         (Kind::Int, _) => put_long(value.number::<i32>()?.into(), out),
         (Kind::Long, _) => put_long(value.number()?, out),
-        (Kind::Float, _) => {
-            #[expect(clippy::cast_possible_truncation, reason = "it is not finite")]
-            let special = special.map(|value| value as f32);
-            let number = value.number().filter(|value: &f32| value.is_finite());
-            out.extend(number.or(special)?.to_le_bytes());
-        }
-        (Kind::Double, _) => out.extend(value.number().or(special)?.to_le_bytes()),
+        (Kind::Float, _) => out.extend(value.float::<f32>()?.to_le_bytes()),
+        (Kind::Double, _) => out.extend(value.float::<f64>()?.to_le_bytes()),
         (Kind::String, Json::String(text)) => put_bytes(text.as_bytes(), out),
         (Kind::Enum { .. }, Json::String(symbol)) => put_size(*of.positions.get(symbol)?, out),
         (Kind::Bytes, _) => put_bytes(&bytes(of, value, 1)?, out),

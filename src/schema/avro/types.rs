@@ -118,11 +118,10 @@ impl Types {
         match (&self.get(id).kind, value) {
             (Kind::Null, Json::Null)
             | (Kind::Boolean, Json::Bool(_))
-            | (Kind::Float | Kind::Double, Json::Number(_))
             | (Kind::Bytes | Kind::String | Kind::Enum { .. } | Kind::Fixed(_), Json::String(_)) => {
                 Ok(true)
             }
-            (Kind::Float | Kind::Double, Json::String(text)) => Ok(non_finite(text).is_some()),
+            (Kind::Float | Kind::Double, _) => Ok(value.float::<f64>().is_some()),
             (Kind::Int, _) => Ok(value.number::<i32>().is_some()),
             (Kind::Long, _) => Ok(value.number::<i64>().is_some()),
             (Kind::Union(branches), _) => until(true, branches.iter().map(|id| fits(*id, value))),
@@ -166,16 +165,6 @@ fn until(
     results
         .find(|result| *result != Ok(!wanted))
         .unwrap_or(Ok(!wanted))
-}
-
-/// The floating-point values that JSON can only hold as strings.
-pub(super) fn non_finite(text: &str) -> Option<f64> {
-    match text {
-        "NaN" => Some(f64::NAN),
-        "Infinity" => Some(f64::INFINITY),
-        "-Infinity" => Some(f64::NEG_INFINITY),
-        _ => None,
-    }
 }
 
 /// The namespace and the simple name.

@@ -2,10 +2,11 @@
 
 mod compatibility;
 mod compile;
+mod decode;
 mod descriptor;
+mod encode;
 mod options;
 mod print;
-mod records;
 
 pub(super) use compatibility::reads;
 pub(super) use compile::{File, parse};

@@ -120,7 +120,7 @@ fn schema_target(language: Language) -> impl FnMut(&str) -> bool {
         problems.retain(|problem| !problem.contains("match more than once"));
         assert_eq!(problems, [""; 0]);
         for payload in [&b"\0\x08\x01\x12\x02\x08\x01"[..], &[0; 9], &[2; 40]] {
-            round_trip(&schema, payload);
+            round_trip(&schema, payload, None);
         }
         drop(schema.encode(1, r#"{"a":{"a":1}}"#, None));
         if let Some(old) = previous.replace(again) {
@@ -147,8 +147,8 @@ fn fuzz_text(language: Language, files: &[&str]) {
     });
 }
 
-/// A decoded record is JSON on one line, and Avro's can be encoded again.
-fn round_trip(schema: &Schema, payload: &[u8]) -> bool {
+/// A decoded record is JSON on one line, and can be encoded again.
+fn round_trip(schema: &Schema, payload: &[u8], message: Option<&str>) -> bool {
     let Ok(json) = decode(schema, payload) else {
         return false;
     };
@@ -156,13 +156,16 @@ fn round_trip(schema: &Schema, payload: &[u8]) -> bool {
         !json.contains(char::is_control) && super::super::Json::parse(&json).is_ok(),
         "{json}"
     );
-    let record = schema.encode(1, &json, None);
+    let record = schema.encode(1, &json, message);
     if schema.language() == Language::Avro {
         match record {
             Ok(record) => assert!(decode(schema, &record[5..]).is_ok()),
             // Decoding shows a decimal that exceeds its precision, but no such one is written.
             Err(error) => super::assert_says(&error, "and precision"),
         }
+    } else if message.is_some() && payload.starts_with(&[2, 2]) {
+        // That is the path of the named message.
+        assert_eq!(decode(schema, &record.unwrap()[5..]).unwrap(), json);
     }
     true
 }
@@ -173,10 +176,10 @@ fn fuzz_records(schema: &Schema, payloads: &[Vec<u8>], message: Option<&str>) {
         .iter()
         .map(|payload| decode(schema, payload).unwrap().into_bytes())
         .collect();
-    fuzz(payloads, |payload| round_trip(schema, payload));
+    fuzz(payloads, |payload| round_trip(schema, payload, message));
     fuzz(&texts[..1], |json| {
         let record = schema.encode(1, &String::from_utf8_lossy(json), message);
-        record.is_ok_and(|record| round_trip(schema, &record[5..]))
+        record.is_ok_and(|record| round_trip(schema, &record[5..], message))
     });
 }
 

@@ -102,7 +102,104 @@ fn the_message_path_can_be_in_the_header_and_maps_are_sorted() {
         &schema.encode(1, "{}", Some("C")).unwrap_err(),
         "no message \"C\"",
     );
-    assert_says(&schema.encode(1, json, None).unwrap_err(), "'m'");
+    assert_says(&schema.encode(1, json, None).unwrap_err(), "no field \"m\"");
+}
+
+const ALL_FORMS: &str = r#"import "google/protobuf/any.proto"; import "google/protobuf/wrappers.proto"; import "google/protobuf/struct.proto";
+    message M {
+      double d = 1; float f = 2; google.protobuf.DoubleValue wd = 3; google.protobuf.FloatValue wf = 4; repeated float fs = 5;
+      map<bool, double> ds = 6; repeated M ms = 7; google.protobuf.Any any = 8; oneof o { float x = 9; M y = 10; }
+      map<int32, google.protobuf.Value> vs = 11; google.protobuf.Value v = 12; google.protobuf.Int64Value n = 13;
+      int32 a = 14 [json_name = "b"]; int32 b = 15 [json_name = "c"]; optional google.protobuf.NullValue nothing = 16;
+    }"#;
+
+#[test]
+fn every_float_survives_encoding_and_decoding_in_every_place() {
+    let schema = parse(Protobuf, &proto3(ALL_FORMS));
+    let mut wrong = Vec::new();
+    for place in [
+        r#"{"d":#,"f":#}"#,
+        r#"{"wd":#,"wf":#}"#,
+        r#"{"fs":[#,#],"ds":{"true":#}}"#,
+        r#"{"ms":[{},{"f":#}],"x":#}"#,
+        r#"{"any":{"@type":"a/M","f":#}}"#,
+        r#"{"any":{"@type":"a/google.protobuf.FloatValue","value":#}}"#,
+    ] {
+        // The last one becomes another float if it is read as a double first.
+        for number in
+            r#"-0.0 "NaN" "Infinity" "-Infinity" 3.4028235e38 -3.4028235e38 1e-45 7.038531e-26"#
+                .split(' ')
+        {
+            let json = place.replace('#', number);
+            let found = (schema.encode(1, &json, None)).and_then(|all| decode(&schema, &all[5..]));
+            if found.as_ref() != Ok(&json) {
+                wrong.push(format!("{json}: {found:?}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert_eq!(
+        schema.encode(1, r#"{"d":0,"f":"-0"}"#, None).unwrap()[6..],
+        [0x15, 0, 0, 0, 0x80]
+    );
+}
+
+#[test]
+fn a_field_name_precedes_the_json_name_of_another_field() {
+    let schema = parse(Protobuf, &proto3(ALL_FORMS));
+    for json in [r#"{"b":1}"#, r#"{"c":1}"#] {
+        let record = schema.encode(1, json, None).unwrap();
+        assert_eq!(decode(&schema, &record[5..]).unwrap(), r#"{"b":1}"#);
+    }
+}
+
+#[test]
+fn equal_keys_with_a_map_have_equal_bytes() {
+    let schema = parse(Protobuf, &proto3(ALL_FORMS));
+    let encode = |keys: Vec<i32>| {
+        let entries: Vec<_> = keys.iter().map(|key| format!(r#""{key}":1"#)).collect();
+        let json = format!(r#"{{"vs":{{{}}}}}"#, entries.join(","));
+        schema.encode(1, &json, None).unwrap()
+    };
+    assert_eq!(encode((0..30).collect()), encode((0..30).rev().collect()));
+}
+
+#[test]
+fn json_is_stored_as_it_is_given_or_refused() {
+    let schema = parse(Protobuf, &proto3(ALL_FORMS));
+    for (json, expected) in [
+        (r#"{"wd":0,"n":0}"#, r#"{"wd":0.0,"n":"0"}"#),
+        (r#"{"wd":null,"ms":null,"x":null,"y":{}}"#, r#"{"y":{}}"#),
+        (
+            r#"{"vs":{"0":null},"v":null,"nothing":null}"#,
+            r#"{"vs":{"0":null},"v":null,"nothing":null}"#,
+        ),
+        (r#"{"d":"-0","v":[-0.0]}"#, r#"{"d":-0.0,"v":[-0.0]}"#),
+    ] {
+        let record = schema.encode(1, json, None).unwrap();
+        assert_eq!(decode(&schema, &record[5..]).unwrap(), expected);
+    }
+    for json in [
+        r#"{"f":3.5e38}"#,
+        r#"{"f":"3.5e38"}"#,
+        r#"{"wf":3.5e38}"#,
+        r#"{"f":[1]}"#,
+        r#"{"fs":-0.0}"#,
+        r#"{"fs":1}"#,
+        r#"{"fs":[null]}"#,
+        r#"{"ms":{}}"#,
+        r#"{"ms":[null]}"#,
+        r#"{"y":[{}]}"#,
+        r#"{"ds":{"true":null}}"#,
+        r#"{"ds":{"1":1}}"#,
+        r#"{"ds":[{"key":true}]}"#,
+        r#"{"x":0,"y":{}}"#,
+        r#"{"any":{"f":1}}"#,
+        r#"{"any":{"@type":"a/google.protobuf.FloatValue","value":1,"other":1}}"#,
+        "[]",
+    ] {
+        assert!(schema.encode(1, json, None).is_err(), "{json}");
+    }
 }
 
 #[test]

@@ -1,0 +1,159 @@
+//! Records to Protobuf's JSON mapping, with the field names of the schema.
+//!
+//! The library prints only the well-known types that hold no float: it omits `-0.0`, prints a wrapped NaN as null, and has no order for maps.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage as _, Value};
+
+use super::super::json;
+use super::super::limits::{self, Error, STEPS_MAX, quoted};
+use super::super::wire::{Framed, take_size};
+use super::compile::{File, invalid};
+
+/// The messages of `google.protobuf` that have their own form in JSON.
+const WELL_KNOWN: &str = "Any BoolValue BytesValue DoubleValue Duration Empty FieldMask FloatValue Int32Value Int64Value ListValue StringValue Struct Timestamp UInt32Value UInt64Value Value";
+
+pub(super) fn well_known(form: &MessageDescriptor) -> Option<&str> {
+    let name = form.full_name().strip_prefix("google.protobuf.")?;
+    WELL_KNOWN.split(' ').find(|known| *known == name)
+}
+
+/// The type of the message in an `Any`.
+pub(super) fn packed_form(any: &MessageDescriptor, url: &str) -> Result<MessageDescriptor, Error> {
+    let name = url.rsplit_once('/').unwrap_or_default().1;
+    let missing = || invalid(format!("the @type {} is not in the schema", quoted(url)));
+    let pool = any.parent_pool();
+    pool.get_message_by_name(name).ok_or_else(missing)
+}
+
+/// The library takes it for the default value.
+pub(super) fn is_negative_zero(number: f64) -> bool {
+    number == 0.0 && number.is_sign_negative()
+}
+
+impl File {
+    /// Reads the message path: its length, then a position in the file and in each message. The empty path is the first message.
+    fn take_message(&self, input: &mut &[u8]) -> Result<MessageDescriptor, Error> {
+        let missing = || invalid("the record's message path is not in the schema");
+        let length = take_size(input)?;
+        let first = if length == 0 { 0 } else { take_size(input)? };
+        let outermost = self.root.messages().nth(first).ok_or_else(missing)?;
+        (1..length).try_fold(outermost, |outer, _| {
+            let inner = outer.child_messages().nth(take_size(input)?);
+            inner.ok_or_else(missing)
+        })
+    }
+
+    pub(in crate::schema) fn decode(&self, framed: &Framed, max: usize) -> Result<String, Error> {
+        let (mut header, mut payload) = (framed.header, framed.payload);
+        let form = self.take_message(header.as_mut().unwrap_or(&mut payload))?;
+        let steps = payload.len().saturating_mul(self.widest) / 32;
+        let what = "steps for the oneofs and extensions of the record";
+        limits::check(steps, STEPS_MAX.max(payload.len()), what)?;
+        let out = String::new();
+        let mut printer = Printer { out, max };
+        printer.message(&DynamicMessage::decode(form, payload).map_err(invalid)?, 0)?;
+        Ok(printer.out)
+    }
+}
+
+struct Printer {
+    out: String,
+    /// The limit of `out` in bytes.
+    max: usize,
+}
+
+impl Printer {
+    /// `depth` counts the enclosing arrays and objects.
+    fn message(&mut self, message: &DynamicMessage, depth: usize) -> Result<(), Error> {
+        let form = message.descriptor();
+        match (well_known(&form), form.get_field(1)) {
+            (Some("DoubleValue" | "FloatValue"), Some(field)) => {
+                self.value(&message.get_field(&field), &field.kind(), depth + 1)?;
+            }
+            (Some("Any") | None, _) => {
+                self.out.push('{');
+                self.members(message, depth + 1)?;
+                self.out.push('}');
+            }
+            _ => self.out += &serde_json::to_string(message).map_err(invalid)?,
+        }
+        Ok(())
+    }
+
+    fn members(&mut self, message: &DynamicMessage, depth: usize) -> Result<(), Error> {
+        limits::check_nesting(depth)?;
+        let form = message.descriptor();
+        if well_known(&form) == Some("Any") {
+            let Any { type_url, value } = message.transcode_to().map_err(invalid)?;
+            let form = packed_form(&form, &type_url)?;
+            let inner = DynamicMessage::decode(form.clone(), &*value).map_err(invalid)?;
+            json::write_name("@type", &mut self.out);
+            json::write_string(type_url.chars(), &mut self.out);
+            if well_known(&form).is_none() {
+                return self.members(&inner, depth);
+            }
+            json::write_name("value", &mut self.out);
+            return self.message(&inner, depth);
+        }
+        for field in form.fields() {
+            let value = message.get_field(&field);
+            let float = value.as_f64().or(value.as_f32().map(f64::from));
+            let is_omitted = !field.supports_presence() && float.is_some_and(is_negative_zero);
+            if message.has_field(&field) || is_omitted {
+                json::write_name(field.name(), &mut self.out);
+                self.value(&value, &field.kind(), depth)?;
+            }
+        }
+        message.extensions().try_for_each(|(extension, value)| {
+            json::write_name(extension.json_name(), &mut self.out);
+            self.value(value, &extension.kind(), depth)
+        })
+    }
+
+    fn value(&mut self, value: &Value, kind: &Kind, depth: usize) -> Result<(), Error> {
+        limits::check_output(self.out.len(), self.max)?;
+        limits::check_nesting(depth)?;
+        let out = &mut self.out;
+        match (value, kind) {
+            (Value::Message(message), _) => self.message(message, depth)?,
+            (Value::List(items), _) => {
+                out.push('[');
+                for item in items {
+                    json::separate(&mut self.out);
+                    self.value(item, kind, depth + 1)?;
+                }
+                self.out.push(']');
+            }
+            (Value::Map(entries), Kind::Message(entry)) => {
+                out.push('{');
+                let named = entries.iter().map(|(key, value)| match key.as_str() {
+                    Some(name) => (name.to_owned(), value),
+                    None => (Value::from(key.clone()).to_string(), value),
+                });
+                for (name, value) in named.collect::<BTreeMap<_, _>>() {
+                    json::write_name(&name, &mut self.out);
+                    self.value(value, &entry.map_entry_value_field().kind(), depth + 1)?;
+                }
+                self.out.push('}');
+            }
+            (Value::EnumNumber(number), Kind::Enum(of)) => match of.get_value(*number) {
+                _ if of.full_name() == "google.protobuf.NullValue" => out.push_str("null"),
+                Some(known) => json::write_string(known.name().chars(), out),
+                None => _ = write!(out, "{number}"),
+            },
+            (Value::F32(number), _) => json::write_float(*number, out),
+            (Value::F64(number), _) => json::write_float(*number, out),
+            (Value::String(text), _) => json::write_string(text.chars(), out),
+            (Value::Bytes(bytes), _) => json::write_string(STANDARD.encode(bytes).chars(), out),
+            (Value::I64(_) | Value::U64(_), _) => _ = write!(out, "\"{value}\""),
+            _ => _ = write!(out, "{value}"),
+        }
+        Ok(())
+    }
+}
