@@ -132,8 +132,8 @@ impl Encoder<'_> {
             }
             _ => None,
         };
-        // The form that decoding prints comes first.
-        let is_tagged = types.is_tagged(branches);
+        // The form that decoding prints comes first, except in a default, which has no tags.
+        let is_tagged = types.is_tagged(branches) && !self.is_in_default;
         let (first, last) = if is_tagged {
             (tagged, None)
         } else {

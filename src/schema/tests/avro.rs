@@ -52,6 +52,14 @@ fn encoding_takes_defaults_and_either_form_of_a_union_and_names_a_wrong_field() 
 }
 
 #[test]
+fn a_default_never_names_the_branch_of_its_union() {
+    let field = r#"{"name":"a","type":[{"type":"map","values":"int"},"int"],"default":{"int":1}}"#;
+    let schema = parse(Avro, &record("R", field));
+    let json = decode(&schema, &schema.encode(1, "{}", None).unwrap()[5..]);
+    assert_eq!(json.unwrap(), r#"{"a":{"map":{"int":1}}}"#);
+}
+
+#[test]
 fn decoding_is_bounded_and_prints_no_control_character() {
     let nulls = parse(Avro, r#"{"type":"array","items":"null"}"#);
     let endless = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
