@@ -54,10 +54,10 @@ impl Decoder {
         let is_fresh =
             |(since, found): &(Instant, Loaded)| found.is_ok() || since.elapsed() < RETRY;
         if !self.schemas.get(&key).is_some_and(is_fresh) {
-            let subject = escaped(record.topic);
+            let query = format!("unambiguous=true&subject={}-{part}", escaped(record.topic));
             let path = match framed.id {
-                SchemaId::Id(id) => format!("/schemas/ids/{id}?subject={subject}-{part}"),
-                SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
+                SchemaId::Id(id) => format!("/schemas/ids/{id}?{query}"),
+                SchemaId::Guid(guid) => format!("/schemas/guids/{guid}?{query}"),
             };
             if self.schemas.len() >= CACHED_MAX {
                 self.schemas.clear();

@@ -306,6 +306,101 @@ fn a_context_changes_no_lookup_of_a_plain_subject_and_keeps_its_references() {
 }
 
 #[test]
+fn an_import_gives_no_id_of_a_topic_to_a_second_schema() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/s/versions $A => {"id":1}
+        PUT /mode?force=true {"mode":"IMPORT"} => {}
+        POST /subjects/:.old:s/versions {"schema":$B,"id":1} => !42205 to another schema
+        POST /subjects/:.old:t/versions {"schema":$B,"id":1} => {"id":1}
+        POST /subjects/t/versions {"schema":$A,"id":1} => !42205 to another schema
+        POST /subjects/:.same:s/versions {"schema":$A,"id":1} => {"id":1}
+        POST /subjects/:.other:t/versions {"schema":$INT,"id":1} => {"id":1}
+        GET /schemas/ids/1?subject=t => !40403 to another schema
+        GET /contexts/.other/schemas/ids/1?subject=t => {"schema":$INT}"#,
+    );
+}
+
+#[test]
+fn a_record_is_not_decoded_if_two_schemas_claim_its_id() {
+    let (dir, server) = start(WRITES);
+    let user = r#"{"id":3,"schema":$USER,"references":[{"name":"R","subject":"r","version":1}]}"#;
+    let records = [
+        ("t-value", r#"{"id":1,"schema":$A}"#),
+        (":.old:t-value", r#"{"id":1,"schema":$B}"#),
+        ("r", r#"{"id":2,"schema":$A}"#),
+        ("twin", r#"{"id":2,"schema":$B}"#),
+        (":.old:r", r#"{"id":2,"schema":$B}"#),
+        ("u", user),
+        (":.old:u", user),
+    ]
+    .map(|(subject, value)| {
+        format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}} {value}"#)
+    });
+    append(dir.path(), &server, &records.join("\n"));
+    let produce = r#"{"value_base64":"AAAAAAEC"}"#;
+    run(dir.path(), &server, "produce t --json", produce);
+    let line = run(dir.path(), &server, "consume t --decode --json", "");
+    assert!(line.contains(r#""value_error":"id 1 also"#), "{line}");
+    let (_, shown) = call(&server, "", "GET /schemas/ids/3", "");
+    let guid = shown["guid"].as_str().unwrap();
+    script(
+        &server,
+        &format!(
+            r#"POST /schemas/ids/1/decode?subject=t-value [] => !40403 to another schema
+        POST /schemas/ids/1/decode?subject=other [] => {{"subject":"t-value"}}
+        GET /schemas/ids/1?subject=t-value => {{"schema":$A}}
+        POST /schemas/ids/2/decode?subject=other [] => !40403 to another schema
+        POST /schemas/ids/2/decode?subject=twin [] => {{"subject":"twin"}}
+        POST /schemas/ids/3/decode?subject=u [] => !40403 to another schema
+        POST /schemas/guids/{guid}/decode [] => !40403 to another schema"#
+        ),
+    );
+}
+
+#[test]
+fn a_deleted_id_of_a_context_does_not_fall_back_to_the_default_context() {
+    let (dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/other/versions $A => {"id":1}
+        POST /subjects/:.old:s/versions $B => {"id":1}
+        POST /subjects/:.old:t/versions $B => {"id":1}
+        DELETE /subjects/:.old:s => [1]
+        DELETE /subjects/:.old:s?permanent=true => [1]
+        DELETE /subjects/:.old:t => [1]
+        DELETE /subjects/:.old:t?permanent=true => [1]"#,
+    );
+    server.kill();
+    script(
+        &Server::start(&dir.path().join("data"), WRITES),
+        r#"GET /schemas/ids/1?subject=s => !40403 to another schema
+        POST /schemas/ids/1/decode?subject=t [] => !40403 to another schema
+        GET /schemas/ids/1?subject=u => {"schema":$A}
+        POST /subjects/s/versions $A => {"id":2}"#,
+    );
+}
+
+#[test]
+fn deleting_the_topic_frees_no_id_that_the_broker_has_given() {
+    let (dir, server) = start(WRITES);
+    script(&server, r#"POST /subjects/s/versions $A => {"id":1}"#);
+    assert!(server.client().ask("DELETE _schemas").starts_with("OK"));
+    script(
+        &server,
+        r#"GET /subjects => []
+        POST /subjects/s/versions $B => {"id":2,"version":1}
+        PUT /mode/t {"mode":"IMPORT"} => {}
+        POST /subjects/t/versions {"schema":$INT,"id":1} => !42205 to another schema
+        POST /subjects/t/versions {"schema":$A,"id":1} => {"id":1}"#,
+    );
+    server.kill();
+    let server = Server::start(&dir.path().join("data"), WRITES);
+    script(&server, r#"POST /subjects/u/versions $INT => {"id":3}"#);
+}
+
+#[test]
 fn a_registered_descriptor_is_returned_as_one() {
     let (_dir, server) = start(WRITES);
     let schema = json!({"schemaType": "PROTOBUF", "schema": "CgdhLnByb3RvIgMKAU1iBnByb3RvMw=="});

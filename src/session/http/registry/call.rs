@@ -340,6 +340,21 @@ impl<'a, F: Fs> Call<'a, F> {
         Ok(())
     }
 
+    /// Whether two versions have different schemas. In another context, equal references can lead to different ones.
+    pub(super) fn differ(&self, a: &Version, b: &Version) -> bool {
+        let source = |of: &Version| self.source(&of.subject, &of.content).ok();
+        a.content != b.content || a.context() != b.context() && source(a) != source(b)
+    }
+
+    /// Whether another schema than that of the version has or had the id, in one of the subjects that `counts` selects.
+    pub(super) fn has_rival(&self, of: &Version, id: i32, counts: impl Fn(&str) -> bool) -> bool {
+        let former = self.state.former.range((id, Rc::from(""))..);
+        let mut former = former.take_while(|(claim, _)| claim.0 == id);
+        let mut present = self.state.with_id(id);
+        former.any(|((_, subject), guid)| *guid != of.guid && counts(subject))
+            || present.any(|other| counts(&other.subject) && self.differ(other, of))
+    }
+
     /// Resolves the references of a subject's schema.
     pub(super) fn source(&self, subject: &str, content: &Content) -> Result<Source, Stop> {
         let language = Language::from_name(&content.schema_type).ok_or_else(|| {

@@ -110,8 +110,8 @@ impl<F: Fs> Call<'_, F> {
         if last.is_deleted {
             records = self.replica.reserve(last.context(), last.id);
             for version in versions.iter().rev() {
-                let key = Key::DeletedId(version.context().to_owned(), version.id);
-                records.push(key.record(&json!({"guid": version.content.guid().to_string()})));
+                let key = Key::DeletedId(subject.clone(), version.id);
+                records.push(key.record(&json!({"guid": version.guid.to_string()})));
                 let key = Key::Schema(subject.clone(), version.number);
                 records.extend(self.replica.tombstones(&key));
             }

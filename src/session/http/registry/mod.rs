@@ -244,9 +244,11 @@ fn append<F: Fs>(change: Change, context: &mut Context<'_, F>) -> Option<Step<F>
     let body = change.body;
     Some(match appended.transpose()? {
         Err(error) => context.respond(Err(error.into())),
-        Ok(run) => Step::after(
-            Event::Flush,
-            move |context: &mut Context<'_, F>| match context.caller.verdict(&run).clone() {
+        Ok(run) => Step::after(Event::Flush, move |context: &mut Context<'_, F>| {
+            // The state must know an acknowledged id even if the topic is deleted before the next request, which reports any error.
+            let replica = &mut context.shared.registry.replica;
+            drop(replica.catch_up(&mut context.caller, context.work));
+            match context.caller.verdict(&run).clone() {
                 Verdict {
                     good_below,
                     error: Some(error),
@@ -254,8 +256,8 @@ fn append<F: Fs>(change: Change, context: &mut Context<'_, F>) -> Option<Step<F>
                     context.respond(Err(error.into()))
                 }
                 _ => context.send(Status::OK, MEDIA_TYPE, &body),
-            },
-        ),
+            }
+        }),
     })
 }
 

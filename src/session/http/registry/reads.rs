@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::auth::Operation::Describe;
 use crate::fs::Fs;
@@ -13,11 +13,18 @@ use crate::schema::{Guid, Language};
 
 use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
 use super::state::{Content, Version};
-use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
+use super::subject::{DEFAULT_CONTEXT, context_of, is_copy, qualify, resource, split};
 use super::tasks::Work;
 
 /// Begins a `subjectPrefix` that applies in all contexts.
 const ALL_CONTEXTS: &str = ":*:";
+
+fn ambiguous(id: impl std::fmt::Display) -> Stop {
+    refusal!(
+        NoSchema,
+        "id {id} also belongs or belonged to another schema"
+    )
+}
 
 impl<'a, F: Fs> Call<'a, F> {
     /// The schema's text in the requested `format`.
@@ -108,55 +115,53 @@ impl<'a, F: Fs> Call<'a, F> {
         refusal!(NoSchema, "schema {} not found{hint}", named(what))
     }
 
-    /// Ids count in a context, which the `subject` parameter may name.
-    pub(super) fn by_id(&mut self, text: &str, rest: &[&str]) -> Handled {
-        let state = self.state;
+    fn is_for_decoder(&self, rest: &[&str]) -> bool {
+        rest == ["decode"] || self.flag("unambiguous")
+    }
+
+    /// The version that an id means. Ids count in a context, which the subject may name.
+    ///
+    /// A client gets the subject's own version, and else that of the context, whatever other schemas claim the id. A decoder, which is `is_strict`,
+    /// does not know the producer's context, and gets no guess.
+    fn resolve(&self, text: &str, subject: &str, is_strict: bool) -> Result<&'a Version, Stop> {
+        let (state, (context, name)) = (self.state, split(subject));
         let id = text.parse().map_err(|_| self.not_found(text, None))?;
-        let subject = qualify(
-            &self.request.context,
-            self.parameter("subject").unwrap_or_default(),
-        );
-        let (context, name) = split(&subject);
-        let is_visible = |version: &&Version| self.sees(&version.subject);
-        // The consumer of a copied topic knows only the plain name of its subject.
-        let copy = || {
-            let may_be_copy = context == DEFAULT_CONTEXT && !name.is_empty();
-            let copies = may_be_copy.then(|| state.with_id(id))?;
-            copies
-                .filter(|copy| split(&copy.subject).1 == name)
-                .find(is_visible)
-        };
-        let version = state
-            .versions(&subject, true)
-            .rfind(|version| version.id == id)
-            .filter(is_visible)
-            .or_else(copy)
-            .or_else(|| {
-                let mut near = state.holders(context, id);
-                near.find(|version| !state.is_disputed(version) && is_visible(version))
-            })
-            .ok_or_else(|| self.not_found(text, state.holders(context, id).next()))?;
-        if !matches!(rest, ["subjects" | "versions"]) {
-            let mut reply = self.show(version, rest)?;
+        let has_name = !name.is_empty() && self.sees(subject);
+        let is_named = |other: &str| has_name && (other == subject || is_copy(other, subject));
+        let own = state.versions(subject, true).rfind(|own| own.id == id);
+        let own = own.filter(|_| has_name);
+        let named = || state.with_id(id).find(|copy| is_named(&copy.subject));
+        let version = own.or_else(|| has_name.then(named)?).or_else(|| {
+            let mut near = state.holders(context, id);
+            near.find(|version| !state.is_disputed(version) && self.sees(&version.subject))
+        });
+        let hidden = || self.not_found(text, state.holders(context, id).next());
+        let version = version.ok_or_else(hidden)?;
+        let spans_context = is_strict && !is_named(&version.subject);
+        let counts = |other: &str| is_named(other) || spans_context && context_of(other) == context;
+        if (is_strict || has_name && own.is_none()) && self.has_rival(version, id, counts) {
+            return Err(ambiguous(id));
+        }
+        Ok(version)
+    }
+
+    pub(super) fn by_id(&mut self, text: &str, rest: &[&str]) -> Handled {
+        let subject = self.parameter("subject").unwrap_or_default();
+        let subject = qualify(&self.request.context, subject);
+        let version = self.resolve(text, &subject, self.is_for_decoder(rest))?;
+        if rest.is_empty() && version.context() != context_of(&subject) {
             // The client would look for the references of a copy in its own context.
-            if let (Reply::Body(body), []) = (&mut reply, rest)
-                && version.context() != context
-                && let Ok(mut shown) = serde_json::from_slice::<Value>(body)
-                && let Some(Value::Array(references)) = shown.get_mut("references")
-            {
-                let subjects = references.iter_mut().filter_map(|to| to.get_mut("subject"));
-                for subject in subjects {
-                    *subject =
-                        qualify(version.context(), subject.as_str().unwrap_or_default()).into();
-                }
-                *body = shown.to_string().into_bytes();
+            let mut shown = version.clone();
+            for to in &mut Rc::make_mut(&mut shown.content).references {
+                to.subject = qualify(version.context(), &to.subject);
             }
-            return Ok(reply);
+            return self.show(&shown, rest);
+        } else if !matches!(rest, ["subjects" | "versions"]) {
+            return self.show(version, rest);
         }
         let with_deleted = self.flag("deleted");
-        let users = state
-            .holders(version.context(), id)
-            .filter(|user| (with_deleted || !user.is_deleted) && is_visible(user));
+        let users = self.state.holders(version.context(), version.id);
+        let users = users.filter(|it| (with_deleted || !it.is_deleted) && self.sees(&it.subject));
         if rest == ["versions"] {
             let entry = |user: &Version| json!({"subject": *user.subject, "version": user.number});
             return self.list(users.map(entry));
@@ -174,7 +179,9 @@ impl<'a, F: Fs> Call<'a, F> {
         };
         let version = users().find(|user| self.sees(&user.subject));
         let version = version.ok_or_else(|| self.not_found(text, users().next()))?;
-        if rest != ["ids"] {
+        if self.is_for_decoder(rest) && users().any(|other| self.differ(other, version)) {
+            return Err(ambiguous(version.guid));
+        } else if rest != ["ids"] {
             return self.show(version, rest);
         }
         let ids = users()

@@ -16,7 +16,7 @@ use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
 };
 use super::state::{Content, Document, Setting, Version};
-use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, share_ids, split};
 use super::tasks::{Printed, Work};
 use super::topic::record_of;
 
@@ -256,23 +256,32 @@ impl<'a, F: Fs> Call<'a, F> {
         }
         self.check_writable(&candidate.subject)?;
         let printed = self.print_candidate(&candidate)?;
-        let (id, number) = if self.state.mode(&candidate.subject) == "IMPORT" {
-            // The text stays as it is, because the guid depends on it. A descriptor is the exception.
+        let is_import = self.state.mode(&candidate.subject) == "IMPORT";
+        // The text of an import stays as it is, because the guid depends on it. A descriptor is the exception.
+        let number = if is_import {
             if descriptor.is_some() {
                 candidate.content.text = printed.stored;
             }
-            self.place_import(&candidate)?
+            let next = || self.next_number(&candidate.subject);
+            candidate.number.map_or_else(next, Ok)?
         } else {
             let number = self.check_next_version(&mut candidate)?;
             candidate.content.text = candidate.text_of(&printed);
-            (self.id_for(&candidate.subject, &candidate.content)?, number)
+            number
         };
         let (subject, content) = (candidate.subject, candidate.content);
-        let version = Version::new(&subject, number, id, content.guid(), content);
-        let body = version.to_json(descriptor.as_ref().unwrap_or(&version.content.text));
-        self.check_room(version.to_json(&version.content.text).len())?;
-        let mut records = self.replica.reserve(version.context(), id);
-        records.push(record_of(&version));
+        let mut version = Version::new(&subject, number, 0, content.guid(), content);
+        version.id = if is_import {
+            self.check_import(&version, candidate.id)?
+        } else {
+            self.id_for(&version)?
+        };
+        let record = record_of(&version);
+        let value = record.1.clone().unwrap_or_default();
+        self.check_room(value.len())?;
+        let body = descriptor.map_or(value, |text| version.to_json(&text));
+        let mut records = self.replica.reserve(version.context(), version.id);
+        records.push(record);
         Ok(Reply::Change(Change {
             needs: Write,
             subject,
@@ -331,32 +340,22 @@ impl<'a, F: Fs> Call<'a, F> {
     }
 
     /// The id that the schema has in other subjects of its context, or else a new one.
-    fn id_for(&self, subject: &str, schema: &Content) -> Result<i32, Stop> {
-        let (state, context) = (self.state, context_of(subject));
+    fn id_for(&self, new: &Version) -> Result<i32, Stop> {
+        let (state, context) = (self.state, new.context());
         if self.replica.is_trimmed && state.highest_ids.is_empty() {
             return Err(refusal!(
                 NotPermitted,
                 "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
             ));
         }
-        // A lookup by topic and id also finds that topic's subject in other contexts, so those must not share an id with another schema.
-        let name = split(subject).1;
-        let has_plain = context != DEFAULT_CONTEXT && state.latest(name, true).is_some();
-        let is_free = |id| {
-            !state.with_id(id).any(|other| {
-                let is_near = split(&other.subject).1 == subject
-                    || has_plain && other.context() == DEFAULT_CONTEXT;
-                is_near && *other.content != *schema
-            })
+        // A lookup by topic and id prefers a copy to the default context, whose ids the plain subject may use.
+        let has_plain = state.latest(split(&new.subject).1, true).is_some();
+        let is_near = |other: &str| {
+            share_ids(other, &new.subject) || has_plain && context_of(other) == DEFAULT_CONTEXT
         };
-        let same = state.with_guid(schema.guid()).find(|other| {
-            other.context() == context
-                && is_free(other.id)
-                && *other.content == *schema
-                && !state
-                    .conflicts
-                    .contains_key(&(context.to_owned(), other.id))
-        });
+        let is_free = |id| !self.has_rival(new, id, is_near);
+        let mut same = state.with_guid(new.guid);
+        let same = same.find(|other| other.context() == context && is_free(other.id));
         let mut id = same.map_or_else(
             || successor(state.highest_ids.get(context).copied(), "id"),
             |same| Ok(same.id),
@@ -367,43 +366,31 @@ impl<'a, F: Fs> Call<'a, F> {
         Ok(id)
     }
 
-    /// The id and version of an imported schema. It replaces no other, not even a deleted one.
-    fn place_import(&self, candidate: &Candidate) -> Result<(i32, i32), Stop> {
+    /// The id of an imported version. It replaces no other, not even a deleted one.
+    fn check_import(&self, new: &Version, id: Option<i32>) -> Result<i32, Stop> {
         // Ids are shared, and the highest one would leave none for other subjects.
         self.caller.check(Alter, Resource::Cluster)?;
-        let (state, subject) = (self.state, &*candidate.subject);
-        let Some(id) = candidate.id else {
+        let (subject, number) = (named(&new.subject), new.number);
+        let Some(id) = id else {
             return Err(refusal!(
                 NotPermitted,
-                "subject {} is in the mode IMPORT; give an id, or set READWRITE",
-                named(subject)
+                "subject {subject} is in the mode IMPORT; give an id, or set READWRITE"
             ));
         };
-        let number = candidate
-            .number
-            .map_or_else(|| self.next_number(subject), Ok)?;
-        let holder = state.holders(context_of(subject), id).next();
-        let deleted = state.deleted_ids.get(&(context_of(subject).to_owned(), id));
-        if holder.map_or_else(
-            || deleted.is_some_and(|guid| *guid != candidate.content.guid()),
-            |other| *other.content != candidate.content,
-        ) {
+        if self.has_rival(new, id, |other| share_ids(other, &new.subject)) {
             return Err(refusal!(
                 NotPermitted,
-                "id {id} belongs or belonged to another schema; import into a new context, as in :.name:subject"
+                "id {id} belongs or belonged to another schema in this context or for this topic; import into a new context, under the name of a new topic, as in :.name:TOPIC-value"
             ));
         }
-        if state
-            .version(subject, number)
-            .is_some_and(|other| other.id != id)
-        {
+        let replaced = self.state.version(&new.subject, number);
+        if replaced.is_some_and(|other| other.id != id) {
             return Err(refusal!(
                 NotPermitted,
-                "version {number} of subject {} has another id; delete it permanently first",
-                named(subject)
+                "version {number} of subject {subject} has another id; delete it permanently first"
             ));
         }
-        Ok((id, number))
+        Ok(id)
     }
 }
 

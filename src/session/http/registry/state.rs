@@ -173,8 +173,8 @@ pub(super) struct State {
     pub(super) settings: BTreeMap<(Setting, String), Map<String, Value>>,
     /// The highest id that each context has had.
     pub(super) highest_ids: BTreeMap<String, i32>,
-    /// By context and id, the schemas of versions that were deleted permanently.
-    pub(super) deleted_ids: BTreeMap<(String, i32), Guid>,
+    /// By id and subject, the schemas of versions that were deleted permanently or replaced.
+    pub(super) former: BTreeMap<(i32, Rc<str>), Guid>,
     /// The contexts and ids that different schemas claim, with the one that came first.
     pub(super) conflicts: BTreeMap<(String, i32), Rc<Content>>,
     /// Of the records of all versions.
@@ -182,6 +182,19 @@ pub(super) struct State {
 }
 
 impl State {
+    /// An empty state that remembers the ids of this one, since records and the caches of clients still have them.
+    pub(super) fn cleared(mut self) -> Self {
+        for version in self.subjects.into_values().flat_map(BTreeMap::into_values) {
+            let claim = (version.id, version.subject);
+            self.former.insert(claim, version.guid);
+        }
+        Self {
+            highest_ids: self.highest_ids,
+            former: self.former,
+            ..Self::default()
+        }
+    }
+
     /// Versions and settings together.
     pub(super) fn entries(&self) -> usize {
         self.by_id.len() + self.settings.len()
@@ -325,23 +338,21 @@ impl State {
             self.subjects.remove(subject);
         }
         self.bytes -= version.bytes;
-        self.by_id
-            .remove(&(version.id, Rc::clone(&version.subject), number));
-        self.by_guid
-            .remove(&(version.guid, Rc::clone(&version.subject), number));
+        let (id, guid, subject) = (version.id, version.guid, &version.subject);
+        self.by_id.remove(&(id, Rc::clone(subject), number));
+        self.by_guid.remove(&(guid, Rc::clone(subject), number));
+        self.former.insert((id, Rc::clone(subject)), guid);
         for entry in version.as_referrer() {
             self.referrers.remove(&entry);
         }
-        let claim = (version.context().to_owned(), version.id);
-        if self.conflicts.contains_key(&claim) {
-            let holders = self.holders(&claim.0, version.id);
-            let holders: Vec<_> = holders.map(|other| &other.content).collect();
-            if holders
-                .iter()
-                .all(|content| Some(content) == holders.first())
-            {
-                self.conflicts.remove(&claim);
-            }
+        let claim = (version.context().to_owned(), id);
+        let is_resolved = || {
+            let mut contents = self.holders(&claim.0, id).map(|other| &other.content);
+            let first = contents.next();
+            contents.all(|content| Some(content) == first)
+        };
+        if self.conflicts.contains_key(&claim) && is_resolved() {
+            self.conflicts.remove(&claim);
         }
     }
 

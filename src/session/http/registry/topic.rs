@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::api::{RequestError, quoted};
@@ -14,7 +14,7 @@ use crate::schema::Guid;
 use crate::work::{self, Budget};
 
 use super::state::{Content, Document, Setting, State, Version};
-use super::subject::{DEFAULT_CONTEXT, is_in, qualify};
+use super::subject::{DEFAULT_CONTEXT, context_of, is_in, qualify};
 
 /// The work of parsing and hashing one byte of a record.
 const WORK_PER_BYTE: usize = 16;
@@ -27,7 +27,7 @@ pub(super) enum Key {
     ClearSubject(String),
     /// Our own, by context. It outlives the schema with that id, and other registries skip it as a `NOOP`.
     HighestId(String),
-    /// Our own too, by context. It has the guid of a permanently deleted schema, so that no import gives its id to another.
+    /// Our own too, by subject. It has the guid of a permanently deleted schema, so that its id never leads to another.
     DeletedId(String, i32),
 }
 
@@ -41,7 +41,7 @@ impl Key {
             subject: Option<String>,
             version: Option<i32>,
             highest_id_of: Option<String>,
-            deleted_id: Option<(String, i32)>,
+            deleted_id: Option<i32>,
         }
         let key: Members = serde_json::from_slice(bytes)?;
         let subject = qualify(DEFAULT_CONTEXT, &key.subject.unwrap_or_default());
@@ -52,7 +52,7 @@ impl Key {
             "DELETE_SUBJECT" => Some(Self::DeleteSubject(subject)),
             "CLEAR_SUBJECT" => Some(Self::ClearSubject(subject)),
             _ => match key.deleted_id {
-                Some((context, id)) => Some(Self::DeletedId(context, id)),
+                Some(id) => Some(Self::DeletedId(subject, id)),
                 None => key.highest_id_of.map(Self::HighestId),
             },
         })
@@ -66,7 +66,8 @@ impl Key {
             Self::Setting(Setting::Mode, subject) => ("MODE", &**subject),
             Self::DeleteSubject(subject) => ("DELETE_SUBJECT", &**subject),
             Self::ClearSubject(subject) => ("CLEAR_SUBJECT", &**subject),
-            Self::HighestId(_) | Self::DeletedId(..) => ("NOOP", ""),
+            Self::DeletedId(subject, _) => ("NOOP", &**subject),
+            Self::HighestId(_) => ("NOOP", ""),
         };
         let subject = match subject {
             "" => String::new(),
@@ -75,9 +76,7 @@ impl Key {
         let rest = match self {
             Self::Schema(_, number) => format!(r#""version":{number},"magic":1"#),
             Self::HighestId(context) => format!(r#"{MAGIC_0},"highestIdOf":{}"#, json!(context)),
-            Self::DeletedId(context, id) => {
-                format!(r#"{MAGIC_0},"deletedId":{}"#, json!([context, id]))
-            }
+            Self::DeletedId(_, id) => format!(r#"{MAGIC_0},"deletedId":{id}"#),
             _ => MAGIC_0.to_owned(),
         };
         format!(r#"{{"keytype":"{keytype}",{subject}{rest}}}"#).into_bytes()
@@ -124,6 +123,7 @@ impl Replica {
             let (topic_id, offsets) = caller.schema_offsets()?;
             if topic_id != self.topic_id || offsets.end < self.next_offset {
                 *self = Self {
+                    state: std::mem::take(&mut self.state).cleared(),
                     topic_id,
                     ..Self::default()
                 };
@@ -170,10 +170,6 @@ impl Replica {
                 spellings.remove(spelling);
             }
         }
-        let number = |value, name| {
-            let members: Value = serde_json::from_slice(value)?;
-            i32::deserialize(members.get(name).unwrap_or(&Value::Null))
-        };
         let state = &mut self.state;
         match (key, value) {
             (Key::Schema(subject, number), Some(value)) => {
@@ -189,7 +185,7 @@ impl Replica {
                 drop(state.settings.remove(&(setting, subject)));
             }
             (Key::DeleteSubject(subject), Some(value)) => {
-                state.hide(&subject, number(value, "version")?);
+                state.hide(&subject, member(value, "version")?);
             }
             (Key::ClearSubject(cleared), Some(_)) => {
                 let subjects = state.subjects().filter(|subject| is_in(subject, &cleared));
@@ -203,20 +199,15 @@ impl Replica {
                 }
             }
             (Key::HighestId(context), Some(value)) => {
-                let id = number(value, "id")?;
+                let id = member(value, "id")?;
                 state.raise_highest_id(&context, id);
                 self.stored_highest_ids.insert(context, id);
             }
-            (Key::DeletedId(context, id), Some(value)) => {
-                let members: Value = serde_json::from_slice(value)?;
-                let guid = members
-                    .get("guid")
-                    .and_then(Value::as_str)
-                    .and_then(Guid::parse);
-                state.raise_highest_id(&context, id);
-                state
-                    .deleted_ids
-                    .extend(guid.map(|guid| ((context, id), guid)));
+            (Key::DeletedId(subject, id), Some(value)) => {
+                let guid = Guid::parse(&member::<String>(value, "guid")?);
+                state.raise_highest_id(context_of(&subject), id);
+                let claim = (id, subject.into());
+                state.former.extend(guid.map(|guid| (claim, guid)));
             }
             (_, None) => {}
         }
@@ -247,6 +238,11 @@ impl Replica {
         }
         records
     }
+}
+
+fn member<T: DeserializeOwned>(value: &[u8], name: &str) -> serde_json::Result<T> {
+    let members: Value = serde_json::from_slice(value)?;
+    T::deserialize(members.get(name).unwrap_or(&Value::Null))
 }
 
 fn version(subject: &str, number: i32, value: &[u8]) -> serde_json::Result<Version> {
