@@ -79,6 +79,16 @@ impl Cursor {
         let retention = Duration::from_millis(self.plan.source_settings.tombstone_retention_ms());
         self.target_end > 0 && self.empty_at.is_none_or(|at| at.elapsed() >= retention)
     }
+
+    /// The stored history, and the offsets that the source has since deleted unread.
+    pub(super) fn history(&self, placement: &Placement) -> History {
+        let mut history = placement.history;
+        if self.position < self.source_start {
+            history.note_skipped(self.position, self.source_start);
+            history.may_lack_tombstones |= self.target_end > 0 && self.plan.is_compacted();
+        }
+        history
+    }
 }
 
 /// What one round copies of one partition.
@@ -135,8 +145,8 @@ impl Chunk {
             }
         }
         refused.retain(|(offset, _)| *offset < map.source_end);
-        if let Some((offset, _)) = refused.last() {
-            history.skipped_end = history.skipped_end.max(offset + 1);
+        if let Some(&(offset, _)) = refused.last() {
+            history.note_skipped(offset, offset + 1);
         }
         Ok(Some(Self {
             source: source.clone(),
@@ -154,11 +164,7 @@ impl Chunk {
             let (Some((first, refusal)), Some((last, _))) = (run.first(), run.last()) else {
                 continue;
             };
-            let offsets = if first == last {
-                format!("offset {first}")
-            } else {
-                format!("offsets {first} to {last}")
-            };
+            let offsets = offsets_text(*first, *last);
             let reason = match refusal {
                 Refusal::Size => format!(
                     "max.message.bytes, segment.bytes and the target's limit for requests limit the size of a batch to {}",
@@ -171,6 +177,13 @@ impl Chunk {
         }
         messages
     }
+}
+
+pub(super) fn offsets_text(first: i64, last: i64) -> String {
+    if first == last {
+        return format!("offset {first}");
+    }
+    format!("offsets {first} to {last}")
 }
 
 impl Session<'_> {
@@ -644,10 +657,7 @@ impl Session<'_> {
             if cursor.position < start
                 && let Some(placement) = self.state.journal.placements.get(&cursor.target)
             {
-                let history = History {
-                    skipped_end: start,
-                    ..placement.history
-                };
+                let history = cursor.history(placement);
                 self.state.fail(format!(
                     "the source deleted offsets {} to {} of {source} before they were copied; raise its retention, or mirror more often",
                     cursor.position,

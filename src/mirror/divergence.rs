@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::Session;
 use super::batches::{Digest, Fetched};
 use super::cluster::{Cluster, Partition, SOURCE, TARGET};
-use super::copy::Cursor;
+use super::copy::{Cursor, offsets_text};
 use super::error::{Error, Failures, Result};
 use super::placement::{History, LastRead, Placement};
 use super::reader::Reader;
@@ -141,8 +141,8 @@ impl Comparison<'_> {
         })
     }
 
-    /// Reads both sides whole. Returns a message if the copy has keys that the source has deleted.
-    fn find_deleted_keys(&mut self) -> Result<Option<String>> {
+    /// Reads both sides whole. Returns a message if the copy has keys that the source has deleted, and notes the result in `history`.
+    fn find_deleted_keys(&mut self, history: &mut History) -> Result<Option<String>> {
         let map = self.placement.map_at(self.cursor.target_end);
         // The source offset of each key's last record.
         let mut live = HashMap::new();
@@ -169,18 +169,22 @@ impl Comparison<'_> {
                 break;
             }
         }
-        // What retention has deleted needed no tombstone.
+        // What retention has deleted needed no tombstone, but skipped offsets after it may have held one.
         let log_start = self.source.offset(self.partition, Bound::Start)?;
         let mut offsets: Vec<_> = live.into_values().collect();
-        offsets.retain(|offset| *offset >= log_start);
+        let (first, last) = history.deleted_keys.unwrap_or((0, -1));
+        let expired = history.skipped_end..log_start;
+        offsets.retain(|offset| !expired.contains(offset) || (first..=last).contains(offset));
         offsets.sort_unstable();
+        history.deleted_keys = offsets.first().copied().zip(offsets.last().copied());
+        history.may_lack_tombstones = !offsets.is_empty();
         let listed = offsets.iter().take(LISTED_MAX);
         let listed: Vec<_> = listed
             .map(|&offset| map.to_target(offset).to_string())
             .collect();
         Ok((!listed.is_empty()).then(|| {
             format!(
-                "{} on the target keeps keys that the source has deleted ({} in all; see offset {}): their tombstones expired before they were copied, or the source was restored; delete the copy, and mirror more often than delete.retention.ms",
+                "{} on the target keeps keys that the source has deleted ({} in all; see offset {}): their tombstones expired before they were copied or may be among skipped offsets, or the source was restored; delete those keys on the source again, or delete the copy, and mirror more often than delete.retention.ms",
                 self.cursor.target,
                 offsets.len(),
                 listed.join(", ")
@@ -188,7 +192,7 @@ impl Comparison<'_> {
         }))
     }
 
-    /// The number of equal records before the source offset `end`, or the first difference.
+    /// The number of equal records from the start of the copy to the source offset `end`, or the first difference.
     fn compare_records(&mut self, end: i64, skipped: &mut Skipped) -> Result<Result<i64, String>> {
         let (source, cursor) = (self.partition, self.cursor);
         let target = &cursor.target;
@@ -198,22 +202,16 @@ impl Comparison<'_> {
         let mut copies = Reader::open(self.target, target)?;
         // The two sides compact at different times, so the copy may lack a record if the source has a later one with its key.
         let mut compacted = HashMap::new();
-        let (mut next, mut equal) = (0, 0);
+        let (mut next, mut equal) = (map.first_kept(copies.stored.start), 0);
         while let Some(original) = originals.seek(next)?.filter(|record| record.offset < end) {
             let offset = original.offset;
             next = offset + 1;
-            let stored = copies.stored.start..cursor.target_end;
-            // The map is pruned below the start of the copy.
-            let is_mapped = stored.start == 0 || map.to_target(offset) > stored.start;
-            if is_mapped
-                && offset < self.placement.history.skipped_end
-                && map.find(offset).is_none()
-            {
-                skipped.first.get_or_insert(offset);
-                (skipped.last, skipped.count) = (offset, skipped.count + 1);
+            if offset < self.placement.history.skipped_end && map.find(offset).is_none() {
+                let (_, last, count) = skipped.get_or_insert((offset, offset, 0));
+                (*last, *count) = (offset, *count + 1);
                 continue;
             }
-            let Some(at) = map.find(offset).filter(|at| stored.contains(at)) else {
+            let Some(at) = map.find(offset).filter(|at| *at < cursor.target_end) else {
                 return Ok(Err(missing(offset)));
             };
             if let Some(key) = original.key() {
@@ -226,9 +224,7 @@ impl Comparison<'_> {
                     )));
                 }
                 equal += 1;
-            } else if !cursor.plan.is_compacted() {
-                return Ok(Err(missing(offset)));
-            } else if let Some(key) = original.key() {
+            } else if let Some(key) = original.key().filter(|_| cursor.plan.is_compacted()) {
                 if !original.is_tombstone {
                     compacted.insert(key, offset);
                 }
@@ -347,50 +343,75 @@ impl Session<'_> {
             };
             let (cursor, placement) = (comparison.cursor, comparison.placement);
             let copy = (placement.target_id, partition.index);
-            if !placement.history.may_lack_tombstones
+            let mut history = placement.history;
+            if !history.may_lack_tombstones
                 || !(cursor.is_at_end || cursor.position >= cursor.goal)
                 || stale.contains(&copy)
             {
                 continue;
             }
-            if let Some(message) = comparison.find_deleted_keys()? {
-                // The journal stays as it is, so every later run reports them too.
+            let message = comparison.find_deleted_keys(&mut history)?;
+            entries.extend(placement.history_entries(&cursor.target, history));
+            if let Some(message) = message {
                 self.state.stale.insert(copy);
                 self.state.fail(message);
-            } else {
-                let history = History {
-                    may_lack_tombstones: false,
-                    ..placement.history
-                };
-                entries.extend(placement.history_entries(&cursor.target, history));
             }
         }
         self.state.journal.append(&mut self.target, entries)
     }
 
+    /// Reports the records that the target has deleted before the source, and skipped ones that the source has deleted.
+    /// Those are no gap once the copy, which starts at `copy_start`, has nothing older.
+    pub(super) fn report_gaps(&mut self, partition: &Partition, copy_start: i64) -> Result<()> {
+        let Some(comparison) = self.comparison(partition) else {
+            return Ok(());
+        };
+        let (cursor, placement) = (comparison.cursor, comparison.placement);
+        let history = cursor.history(placement);
+        let map = placement.map_at(cursor.target_end);
+        let (first, last) = (history.skipped_start, history.skipped_end - 1);
+        let gap_at = map.to_target(last).min(cursor.target_end);
+        // A delayed request may have delivered them after all.
+        let has_arrived = gap_at < cursor.target_end && map.find(last).is_some();
+        let is_deleted = first < history.skipped_end.min(cursor.source_start);
+        let kept = map.first_kept(copy_start);
+        if kept > cursor.source_start
+            && let Some(oldest) = Reader::open(comparison.source, partition)?.seek(0)?
+            && oldest.offset < kept
+        {
+            self.state.fail(format!(
+                "the target has deleted its copy of {} of {partition}, which the source still has; delete the copy and mirror again, with no shorter retention than the source's",
+                offsets_text(oldest.offset, kept - 1)
+            ));
+        }
+        if is_deleted && gap_at > copy_start && !has_arrived {
+            self.state.fail(format!(
+                "the copy of {partition} has a gap: the mirror last skipped {}, and the source has deleted what was there; this is reported while the copy has records before offset {gap_at}",
+                offsets_text(first, last)
+            ));
+        }
+        Ok(())
+    }
+
     /// Reports skipped records, and the first other difference of each topic.
     pub(super) fn verify(&mut self) -> Result<()> {
-        let plans = self.plan()?;
+        let mut plans = self.plan()?;
         self.state.report.records.clear();
-        let (copied, missing): (Vec<_>, Vec<_>) = plans
-            .into_iter()
-            .partition(|plan| plan.existing >= plan.partitions);
-        for plan in missing {
+        for plan in plans.extract_if(.., |plan| plan.existing < plan.partitions) {
             let partition = Partition::new(&plan.source, plan.existing);
             self.state.fail(format!("{partition} has not been copied"));
         }
-        self.open_cursors(copied);
+        self.open_cursors(plans);
         for partition in self.partitions().0 {
             let topic = self.options.target_name(&partition.topic);
             if self.state.stopped.contains_key(&topic) {
                 continue;
             }
-            let mut skipped = Skipped::default();
+            let mut skipped = None;
             let result = self.verify_partition(&partition, &mut skipped);
-            if let Some(first) = skipped.first {
+            if let Some((first, last, count)) = skipped {
                 self.state.fail(format!(
-                    "offset {first} of {partition} is missing on the target because the mirror skipped it ({} in all, up to offset {}); the comparison continues without them",
-                    skipped.count, skipped.last
+                    "offset {first} of {partition} is missing on the target because the mirror skipped it ({count} in all, up to offset {last}); the comparison continues without them"
                 ));
             }
             match result {
@@ -421,6 +442,8 @@ impl Session<'_> {
         let topic = cursor.target.topic.clone();
         let differs = |message| Error::Fatal(message).in_topic(TARGET, &topic);
         let not_copied = || differs(format!("{partition} has not been copied"));
+        cursor.source_start = self.source.offset(partition, Bound::Start)?;
+        let copy_start = self.target.offset(&cursor.target, Bound::Start)?;
         // A running mirror extends the journal before the copy, and the copy after the source.
         let source_end = self.source.offset(partition, Bound::End)?;
         let stable_end = self.source.offset(partition, Bound::Stable)?;
@@ -430,9 +453,9 @@ impl Session<'_> {
         let placement = placement.ok_or_else(not_copied)?;
         let position = placement.position(cursor.target_end);
         cursor.position = position.unwrap_or(placement.map.source_end);
+        let mut history = cursor.history(placement);
+        self.report_gaps(partition, copy_start)?;
         let mut comparison = self.comparison(partition).ok_or_else(not_copied)?;
-        let mut history = comparison.placement.history;
-        let may_lack_tombstones = history.may_lack_tombstones;
         let equal = comparison
             .compare_records(stable_end, skipped)?
             .map_err(differs)?;
@@ -440,8 +463,8 @@ impl Session<'_> {
             return Err(foreign_records(&comparison.cursor.target));
         }
         comparison.check_continuity(&mut history)?;
-        if (comparison.cursor.plan.is_compacted() || may_lack_tombstones)
-            && let Some(message) = comparison.find_deleted_keys()?
+        if (comparison.cursor.plan.is_compacted() || history.may_lack_tombstones)
+            && let Some(message) = comparison.find_deleted_keys(&mut history)?
         {
             return Err(differs(message));
         }
@@ -454,10 +477,5 @@ impl Session<'_> {
     }
 }
 
-/// The records of a source partition that the mirror has reported as skipped.
-#[derive(Default)]
-struct Skipped {
-    first: Option<i64>,
-    last: i64,
-    count: u64,
-}
+/// The first offset, last offset and number of the records that the mirror has skipped and the source still has.
+type Skipped = Option<(i64, i64, u64)>;

@@ -1,7 +1,7 @@
 //! The mirror's state, in a compacted topic on the target. Memory changes only by applying entries that the topic holds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -246,22 +246,18 @@ impl Journal {
     }
 
     fn write(&self, target: &mut Cluster, producer: Producer, entries: &[Entry]) -> Result<()> {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let timestamp = i64::try_from(now.as_millis()).unwrap_or_default();
         let mut packer = Packer::new(Limits::NONE);
         for (key, value) in entries {
             let value = value.as_ref().map(encode).transpose()?;
-            packer.push(
-                &Record {
-                    timestamp,
-                    key: Some(&encode(key)?),
-                    value: value.as_deref(),
-                    headers: &[],
-                },
-                None,
-            )?;
+            let record = Record {
+                timestamp,
+                key: Some(&encode(key)?),
+                value: value.as_deref(),
+                headers: &[],
+            };
+            packer.push(&record, None)?;
         }
         let mut end = self.end;
         for batch in packer.finish() {

@@ -92,6 +92,11 @@ impl OffsetMap {
             })
     }
 
+    /// The source offset before which a target that begins at `start` has deleted all that was copied. The map is pruned there.
+    pub(super) fn first_kept(&self, start: i64) -> i64 {
+        if start > 0 { self.to_source(start) } else { 0 }
+    }
+
     /// The target offset of the first record at or after `source`.
     pub(super) fn to_target(&self, source: i64) -> i64 {
         let index = self

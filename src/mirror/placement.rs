@@ -91,17 +91,27 @@ impl LastRead {
 
 /// What the mirror has seen of a source partition, whether or not the copy still shows it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct History {
     pub(super) last_read: Option<LastRead>,
-    /// The source offset after the last record that was reported as not copied.
+    /// The last range of source offsets that was reported as not copied.
+    pub(super) skipped_start: i64,
     pub(super) skipped_end: i64,
     /// The source was found to be another log. Only the record of `last_read` disproves that.
     pub(super) has_diverged: bool,
-    /// Compaction removed offsets before they were read, and the keys have not been found equal since.
+    /// The source removed offsets of a compacted topic before they were read, and the keys have not been found equal since.
     pub(super) may_lack_tombstones: bool,
+    /// The first and last source offset of the records whose keys were reported as deleted. Later retention does not excuse them.
+    pub(super) deleted_keys: Option<(i64, i64)>,
 }
 
 impl History {
+    pub(super) fn note_skipped(&mut self, start: i64, end: i64) {
+        if end > self.skipped_end {
+            (self.skipped_start, self.skipped_end) = (start, end);
+        }
+    }
+
     /// Notes a read up to `end`, which may repeat an earlier one.
     pub(super) fn note_read(&mut self, last: Option<&Digest>, end: i64) {
         let end = self.last_read.map_or(end, |read| read.end.max(end));

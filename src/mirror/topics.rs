@@ -252,7 +252,11 @@ impl Session<'_> {
 
     /// Gives each complete copy the settings of its source.
     pub(super) fn finish(&mut self) -> Result<()> {
-        let (sources, _) = self.partitions();
+        let (sources, targets) = self.partitions();
+        let copy_starts = self.target.offsets(&targets, Bound::Start)?;
+        for (source, copy_start) in sources.iter().zip(copy_starts) {
+            self.report_gaps(source, copy_start)?;
+        }
         let ends = self.source.offsets(&sources, Bound::End)?;
         let mut failures = Failures::default();
         for ((source, cursor), end) in self.cursors.iter().zip(ends) {

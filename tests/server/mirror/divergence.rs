@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{COMPACT_SOON, Pair, feed, produce, run, wait_until};
+use super::{COMPACT_SOON, Pair, TOMBSTONE, feed, produce, run, wait_until};
 use crate::harness::Server;
 
 const RESTORED: &str = "restored from a backup";
@@ -93,15 +93,123 @@ fn a_key_whose_tombstone_expired_is_reported_until_the_copy_agrees_again() {
     follower.wait_for_message("keeps keys that the source has deleted (1 in all");
     drop(follower);
     for flags in ["", "--verify"] {
-        pair.mirror(flags).fails_with("tombstones expired");
+        pair.mirror(flags)
+            .fails_with("delete those keys on the source again");
     }
-    feed(
-        &pair.source,
-        "t --json",
-        "{\"key\":\"gone\",\"value\":null}\n",
-    );
+    feed(&pair.source, "t --json", TOMBSTONE);
     for flags in ["", "--verify"] {
         pair.mirror(flags).output(0);
+    }
+}
+
+/// The copy has the keys of [`Pair::start`] and, at offset 5, `gone`.
+fn compacted_with_retention() -> Pair {
+    let pair = Pair::start();
+    run(
+        &pair.source,
+        "topics alter t --config cleanup.policy=compact,delete",
+    );
+    feed(&pair.source, "t -K :", "gone:1\n");
+    pair.mirror("").output(0);
+    pair
+}
+
+#[test]
+fn a_key_whose_tombstone_was_trimmed_is_reported_until_the_copy_drops_it() {
+    let pair = compacted_with_retention();
+    feed(&pair.source, "t --json", TOMBSTONE);
+    produce(&pair.source, "t", 5..8);
+    run(&pair.source, "topics trim t --before 7");
+    pair.mirror("").fails_with("deleted offsets 6 to 6");
+    for flags in ["", "--verify", "--finish"] {
+        pair.mirror(flags).fails_with("(1 in all; see offset 5)");
+    }
+    feed(&pair.source, "t --json", TOMBSTONE);
+    pair.mirror("").output(0);
+    run(&pair.target, "topics trim t --before 6");
+    for flags in ["--verify", "--finish"] {
+        pair.mirror(flags).output(0);
+    }
+}
+
+#[test]
+fn verify_finds_a_trimmed_tombstone_before_any_run_has() {
+    let pair = compacted_with_retention();
+    feed(&pair.source, "t --json", TOMBSTONE);
+    run(&pair.source, "topics trim t --before latest");
+    pair.mirror("--verify").fails_with("keeps keys");
+}
+
+#[test]
+fn a_key_that_only_expired_on_the_source_is_no_error() {
+    let pair = compacted_with_retention();
+    run(&pair.source, "topics trim t --before latest");
+    produce(&pair.source, "t", 5..6);
+    for flags in ["", "--verify", "--finish"] {
+        pair.mirror(flags).output(0);
+    }
+}
+
+#[test]
+fn retention_on_the_source_does_not_excuse_a_key_that_was_reported_as_deleted() {
+    let pair = compacted_with_retention();
+    run(
+        &pair.source,
+        &format!("topics alter t --config delete.retention.ms=0 {COMPACT_SOON}"),
+    );
+    pair.delete_without_trace("t", || feed(&pair.source, "t -K :", "0:filler\n"));
+    pair.mirror("").fails_with("(1 in all; see offset 5)");
+    run(&pair.source, "topics trim t --before latest");
+    for flags in ["", "--verify", "--finish"] {
+        pair.mirror(flags).fails_with("(1 in all; see offset 5)");
+    }
+}
+
+#[test]
+fn verify_and_finish_name_a_gap_while_the_copy_has_older_records() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    produce(&pair.source, "t", 5..9);
+    run(&pair.source, "topics trim t --before 8");
+    pair.mirror("").output(1);
+    for flags in ["--verify", "--finish"] {
+        pair.mirror(flags).fails_with("skipped offsets 5 to 7");
+    }
+    run(&pair.target, "topics trim t --before 5");
+    for flags in ["--verify", "--finish"] {
+        pair.mirror(flags).output(0);
+    }
+}
+
+#[test]
+fn a_refused_tombstone_stays_reported_after_the_source_has_deleted_it() {
+    let pair = compacted_with_retention();
+    run(
+        &pair.target,
+        "topics alter t --config max.message.bytes=500",
+    );
+    super::permissions::restrict(&pair.target);
+    let padding = "x".repeat(600);
+    let tombstone = format!(r#"{{"key":"gone","value":null,"headers":[["h","{padding}"]]}}"#);
+    feed(&pair.source, "t --json", &(tombstone + "\n"));
+    pair.mirror("").fails_with("skipped offset 6");
+    run(&pair.source, "topics trim t --before latest");
+    pair.mirror("--verify").fails_with("keeps keys");
+    pair.mirror("--finish").fails_with("skipped offset 6");
+}
+
+#[test]
+fn finish_fails_while_the_source_has_records_that_the_target_has_deleted() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    for (before, offsets) in [(3, "offsets 0 to 2"), (5, "offsets 3 to 4")] {
+        run(&pair.target, &format!("topics trim t --before {before}"));
+        for flags in ["--finish", "--verify"] {
+            let message = format!("{offsets} of t/0, which the source still has; delete the copy");
+            pair.mirror(flags).fails_with(&message);
+        }
+        run(&pair.source, &format!("topics trim t --before {before}"));
+        pair.mirror("--finish").output(0);
     }
 }
 

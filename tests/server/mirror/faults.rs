@@ -1,5 +1,5 @@
 //! Random faults at the mirror's writes, while the source and the journal are compacted, settings change, tombstones expire, the
-//! target cannot store a record, and the source is restored.
+//! target cannot store a record, the source is restored, and both sides are trimmed.
 //!
 //! The seed determines the faults, but not when the brokers compact.
 
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::link::deliver;
 use super::permissions::administer;
-use super::{COMPACT_SOON, Pair, Running, TIMEOUT, feed, run, wait_until};
+use super::{COMPACT_SOON, Pair, Running, TIMEOUT, TOMBSTONE, feed, run, wait_until};
 use crate::harness::{Server, seed};
 
 /// The copy is not compacted, so it would keep duplicates. Small segments divide a round into several batches.
@@ -243,6 +243,22 @@ impl History {
         self.finish_mirror().output(0);
     }
 
+    /// The source deletes a tombstone before it is copied. Then the target deletes records that the source keeps.
+    fn trim_both_sides(&mut self) {
+        self.produce_one("gone");
+        self.finish_mirror().output(0);
+        feed(&self.pair.source, "c --json", TOMBSTONE);
+        run(&self.pair.source, "topics trim c --before latest");
+        self.produce(30);
+        self.finish_mirror().fails_with("keeps keys");
+        let verify = self.pair.mirror("--topic c --verify");
+        verify.fails_with("has a gap");
+        run(&self.pair.target, "topics trim c --before latest");
+        self.finish_mirror().output(0);
+        let finish = self.pair.mirror("--topic c --finish");
+        finish.fails_with("which the source still has");
+    }
+
     /// Returns the first mirror that is not killed.
     fn finish_mirror(&mut self) -> Running {
         self.mirror(true).or_else(|| self.mirror(false)).unwrap()
@@ -348,5 +364,6 @@ fn each_record_arrives_once_or_the_mirror_fails_despite_faults_and_changes_on_bo
         assert_eq!(values(&history.pair.target, "-g g"), unread);
         history.restore_source();
         history.check();
+        history.trim_both_sides();
     }
 }

@@ -20,6 +20,7 @@ use link::{Held, Link};
 const TIMEOUT: Duration = Duration::from_mins(2);
 const FAST_CLEANER: &str = "--config=log.cleaner.backoff.ms=20";
 const COMPACT_SOON: &str = "--config segment.ms=1 --config min.cleanable.dirty.ratio=0";
+const TOMBSTONE: &str = "{\"key\":\"gone\",\"value\":null}\n";
 const SOURCE_FLAGS: [&str; 3] = [
     "--fsync=never",
     "--config=retention.ms=7776000000",
@@ -180,11 +181,7 @@ impl Pair {
 
     /// Deletes the key `gone` on the source, and calls `append` until compaction has removed the tombstone too.
     fn delete_without_trace(&self, topic: &str, mut append: impl FnMut()) {
-        feed(
-            &self.source,
-            &format!("{topic} --json"),
-            "{\"key\":\"gone\",\"value\":null}\n",
-        );
+        feed(&self.source, &format!("{topic} --json"), TOMBSTONE);
         wait_until(|| {
             append();
             !run(&self.source, &format!("consume {topic} --json")).contains("gone")
@@ -460,7 +457,7 @@ fn older_record_formats_are_copied_but_refused_as_a_target() {
 }
 
 #[test]
-fn records_deleted_before_the_copy_are_reported_once() {
+fn records_deleted_before_the_copy_fail_only_one_plain_run() {
     let pair = Pair::start();
     pair.mirror("").output(0);
     produce(&pair.source, "t", 5..9);
