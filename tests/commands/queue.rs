@@ -131,7 +131,7 @@ fn failed_jobs_are_retried_and_then_become_dead_letters() {
 fn a_command_that_cannot_run_stops_the_worker_and_loses_nothing() {
     let broker = with_jobs("a\nb\n");
     ask(&broker, "QUEUE q share.delivery.count.limit=1");
-    for script in ["/no/such/program", "/dev/null"] {
+    for script in ["/no/such/program", "/dev/null", "/no/such/program $(cat)"] {
         let result = ended(worker(&broker, &["--exec", script, "--follow"]));
         assert!(
             result.code == 1 && result.err.contains("cannot run the command"),
@@ -142,12 +142,56 @@ fn a_command_that_cannot_run_stops_the_worker_and_loses_nothing() {
 }
 
 #[test]
-fn a_record_whose_program_is_missing_blocks_no_other() {
-    let broker = with_jobs("/no/such/program\necho a\n/no/such/program\necho b\n");
-    let result = ended(worker(&broker, &["--exec", "exec sh", "--follow"]));
-    assert_eq!((result.code, result.text().as_str()), (1, "a\nb\n"));
-    let deliveries = ended(worker(&broker, &["--exec", "printf $MINI_BROKER_DELIVERY"]));
-    assert_eq!(deliveries.good(), "11");
+fn a_record_whose_program_is_missing_blocks_no_other_and_becomes_a_dead_letter() {
+    let (missing, slow) = ("/no/such/program\n", "sleep 1.5; echo a\n");
+    for (lines, jobs) in [
+        (&[missing, missing, "echo a\n"][..], "1"),
+        (&[missing, missing, slow], "3"),
+        (&["echo a\n", missing], "1"),
+    ] {
+        let broker = with_jobs(&lines.concat());
+        ask(&broker, "QUEUE q share.delivery.count.limit=1");
+        let args = ["--exec", "exec sh", "--dead-letter", "dead", "--jobs", jobs];
+        let result = ended(worker(&broker, &args));
+        assert_eq!((result.code, result.text().as_str()), (1, "a\n"));
+        assert!(!result.err.contains("cannot run"), "{result:?}");
+        let count = (lines.len() - 1).to_string();
+        let letters = run(&broker, &["consume", "dead", "--follow", "--count", &count]).good();
+        assert_eq!(letters, missing.repeat(lines.len() - 1));
+    }
+}
+
+#[test]
+fn a_follower_outlives_a_single_record_whose_program_is_missing() {
+    let broker = with_jobs("exit 127\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let mut child = worker(&broker, &["--exec", "exec sh", "--follow", "--count", "2"]);
+    for _ in 0..2 {
+        assert!(told(&mut child).contains("exit code 127; released"));
+    }
+    ask(&broker, "PUT t true");
+    let result = ended(child);
+    assert!(
+        result.code == 0 && result.err.contains("the last; rejected"),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn a_command_that_breaks_after_some_jobs_uses_up_no_record() {
+    // The second script reads its record before it fails.
+    for (lines, script) in [("a\nb\n", "mkdir"), ("a\nb\nc\n", "cat; mkdir")] {
+        let (broker, directory) = (with_jobs(lines), tempfile::tempdir().unwrap());
+        ask(&broker, "QUEUE q share.delivery.count.limit=1");
+        let script = format!("{script} '{}/once' || exit 127", directory.path().display());
+        let result = ended(worker(&broker, &["--exec", &script, "--follow"]));
+        assert!(
+            result.code == 1 && result.err.contains("cannot run"),
+            "{result:?}"
+        );
+        let rest = ended(worker(&broker, &[])).good();
+        assert_eq!(rest.lines().count(), lines.lines().count() - 1);
+    }
 }
 
 #[test]

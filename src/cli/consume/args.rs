@@ -56,8 +56,8 @@ pub struct Args {
 
     /// Run `sh -c CMD` for each record of the queue, with the value on stdin: exit code 0 accepts it, 65 rejects it, others retry it later
     ///
-    /// The environment has `MINI_BROKER_TOPIC`, `_PARTITION`, `_OFFSET`, `_KEY` and `_DELIVERY`. Exit codes 126 and 127 release the record, and the
-    /// worker fails after the other ready records. Ctrl-C lets running commands finish. Without --follow, the worker ends when no record is ready or delayed, with 1 if it gave one up.
+    /// The environment has `MINI_BROKER_TOPIC`, `_PARTITION`, `_OFFSET`, `_KEY` and `_DELIVERY`. Exit codes 126 and 127 release the record and fail the
+    /// worker, unless the command runs for other records. Ctrl-C lets running commands finish. Without --follow, the worker ends when no record is ready or delayed, with 1 if it gave one up.
     #[arg(long, value_name = "CMD", value_parser = script(), requires = "queue")]
     #[arg(conflicts_with_all = NOT_WITH_QUEUE, conflicts_with_all = ["form", "json", "format"])]
     pub(super) exec: Option<OsString>,

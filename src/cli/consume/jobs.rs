@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsStr;
-use std::io::{self, Read, Write};
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
@@ -48,6 +49,9 @@ const STDERR_WAIT: Duration = Duration::from_millis(500);
 /// How often jobs are checked for stopped processes. Only a process's parent gets a signal for that.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The stdin of this many jobs stays open to show whether they have read it. Each takes a file descriptor.
+const OPEN_STDINS_MAX: usize = 16;
+
 /// What happened to a job.
 pub(super) enum JobEvent {
     Ended(Outcome),
@@ -57,6 +61,8 @@ pub(super) enum JobEvent {
 
 struct Process<K> {
     key: K,
+    /// It shares its position with the job.
+    stdin: Option<File>,
     stderr: Option<StderrTail>,
     /// The process groups that were reported as stopped.
     stopped: BTreeSet<i32>,
@@ -93,8 +99,12 @@ impl<K: Copy> JobProcesses<K> {
         })
     }
 
-    /// Starts a job. If its stderr is piped, the end of it is kept for the outcome.
-    pub(super) fn start(&mut self, key: K, mut command: Command) -> io::Result<()> {
+    /// Starts a job with `value` on its stdin. If its stderr is piped, the end of it is kept for the outcome.
+    pub(super) fn start(&mut self, key: K, mut command: Command, value: &[u8]) -> io::Result<()> {
+        // Unlike a pipe, a file needs no reader, and holds the whole value even if the worker is killed.
+        let stdin = sys::anonymous_file()?;
+        stdin.write_all_at(value, 0)?;
+        command.stdin(stdin.try_clone()?);
         // A terminal would send it the worker's Ctrl-C, and stop it when it reads.
         let spawned =
             sys::in_new_session(&mut command, self.guard_input.try_clone()?.into()).spawn();
@@ -103,6 +113,7 @@ impl<K: Copy> JobProcesses<K> {
         self.instruct_guard(&format!("+ {pid}"));
         let process = Process {
             key,
+            stdin: (self.by_pid.len() < OPEN_STDINS_MAX).then_some(stdin),
             stderr: child.stderr.take().and_then(StderrTail::follow),
             stopped: BTreeSet::new(),
         };
@@ -130,7 +141,10 @@ impl<K: Copy> JobProcesses<K> {
             self.instruct_guard(&format!("- {number}"));
             // This also waits until its last lines are forwarded.
             let stderr = process.stderr.as_ref().map(StderrTail::bytes);
-            events.push((process.key, JobEvent::Ended(Outcome::of(status, stderr))));
+            let stdin = process.stdin;
+            let position = stdin.and_then(|mut file| file.stream_position().ok());
+            let outcome = Outcome::of(status, stderr, position > Some(0));
+            events.push((process.key, JobEvent::Ended(outcome)));
         }
         if self.checked_at.elapsed() >= STOP_CHECK_INTERVAL {
             self.checked_at = Instant::now();
@@ -206,7 +220,7 @@ pub(super) enum Outcome {
     Rejected(JobFailure),
     Failed(JobFailure),
     /// The command cannot run. The delivery does not count.
-    Unrunnable(String),
+    Unrunnable(JobFailure),
     /// The job failed or was not attempted because the worker stops. The delivery does not count.
     Interrupted,
 }
@@ -216,20 +230,25 @@ pub(super) struct JobFailure {
     pub(super) reason: String,
     /// The end of the job's stderr, with `--keep-stderr`.
     pub(super) stderr: Option<Vec<u8>>,
+    pub(super) has_read_value: bool,
 }
 
 impl Outcome {
-    fn of(status: WaitStatus, stderr: Option<Vec<u8>>) -> Self {
+    fn of(status: WaitStatus, stderr: Option<Vec<u8>>, has_read_value: bool) -> Self {
         let code = status.exit_status();
         let reason = match code {
             Some(code) => format!("exit code {code}"),
             None => format!("signal {}", status.terminating_signal().unwrap_or_default()),
         };
-        let failure = JobFailure { reason, stderr };
+        let failure = JobFailure {
+            reason,
+            stderr,
+            has_read_value,
+        };
         match code {
             Some(0) => Self::Done,
             Some(EXIT_REJECT) => Self::Rejected(failure),
-            Some(126 | 127) => Self::Unrunnable(failure.reason),
+            Some(126 | 127) => Self::Unrunnable(failure),
             _ => Self::Failed(failure),
         }
     }
@@ -240,16 +259,11 @@ pub(super) fn retry_delay(delivery: u32) -> Duration {
     Duration::from_secs(2_u64.saturating_pow(delivery.saturating_sub(1))).min(RETRY_DELAY_MAX)
 }
 
-/// `sh -c script`, with the record in its stdin and environment.
-pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> io::Result<Command> {
-    // Unlike a pipe, a file needs no reader, and holds the whole value even if the worker is killed.
-    let stdin = sys::anonymous_file()?;
-    stdin.write_all_at(record.value.unwrap_or_default(), 0)?;
+/// `sh -c script`, with the record in its environment.
+pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> Command {
     let mut command = Command::new("sh");
     command
-        .arg("-c")
-        .arg(script)
-        .stdin(stdin)
+        .args([OsStr::new("-c"), script])
         .env("MINI_BROKER_TOPIC", record.topic)
         .env("MINI_BROKER_PARTITION", record.partition.to_string())
         .env("MINI_BROKER_OFFSET", record.offset.to_string())
@@ -262,7 +276,7 @@ pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> io
             command.env(KEY, OsStr::from_bytes(key));
         }
     }
-    Ok(command)
+    command
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A reconnect invalidates its receipts. If a record that it is running or has completed comes back, it adopts the new receipt instead of
 //! running the job again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
@@ -45,6 +45,8 @@ const KILL_DELAY: Duration = Duration::from_secs(5);
 const UNRUNNABLE_DELAY: Duration = Duration::from_secs(1);
 /// After this many such records in a row, the command itself is taken to be broken.
 const UNRUNNABLE_RECORDS_MAX: usize = 100;
+/// How many such records are remembered: as many as a partition can have unfinished.
+const UNRUNNABLE_MEMORY: usize = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct JobId {
@@ -72,15 +74,17 @@ struct Worker<'a, 'r> {
     unacknowledged: Vec<(JobId, Lease, Outcome)>,
     /// Completed jobs whose lock was lost.
     orphans: BTreeMap<JobId, (Outcome, Instant)>,
-    /// With `--exec`.
-    jobs: Option<JobProcesses<JobId>>,
+    /// With `--exec`. A job's key has the time of its `TAKE`.
+    jobs: Option<JobProcesses<(JobId, Instant)>>,
     signals: Option<UnixStream>,
     /// Without `--exec`.
     printing: Option<Arc<Printing>>,
-    /// Why a command could not run. The worker fails with it when no other record is ready.
+    /// Why the command seems broken. The worker fails with it when no other record is ready.
     unrunnable_reason: Option<String>,
-    /// The records whose command could not run since the last that could.
-    unrunnable: BTreeSet<JobId>,
+    /// The records whose command could not run, each with the time of the first such `TAKE`.
+    unrunnable: BTreeMap<JobId, Instant>,
+    /// The time of the latest `TAKE` for which the command could run.
+    runnable_at: Option<Instant>,
     terminated_at: Option<Instant>,
     signalled_at: Option<Instant>,
     /// The result of the command, once it takes no more records.
@@ -147,7 +151,8 @@ impl Run<'_> {
             unacknowledged: Vec::new(),
             orphans: BTreeMap::new(),
             unrunnable_reason: None,
-            unrunnable: BTreeSet::new(),
+            unrunnable: BTreeMap::new(),
+            runnable_at: None,
             terminated_at: None,
             signalled_at: None,
             result: None,
@@ -271,10 +276,11 @@ impl Worker<'_, '_> {
             Duration::ZERO
         };
         let events = self.jobs.as_mut().map(|jobs| jobs.poll(wait));
-        for (id, event) in events.unwrap_or_default() {
+        for ((id, taken_at), event) in events.unwrap_or_default() {
             match event {
                 JobEvent::Ended(outcome) => {
                     let lease = self.running.remove(&id).flatten();
+                    let outcome = self.attribute(id, taken_at, outcome);
                     self.complete(id, lease, outcome);
                 }
                 JobEvent::Stopped(group) => {
@@ -288,21 +294,52 @@ impl Worker<'_, '_> {
         }
     }
 
-    fn complete(&mut self, id: JobId, lease: Option<Lease>, outcome: Outcome) {
-        if let Outcome::Unrunnable(reason) = &outcome {
-            self.unrunnable_reason = Some(reason.clone());
-            // --count counts the jobs that ran.
-            self.run.left = self.run.left.map(|left| left.saturating_add(1));
-            if !self.unrunnable.insert(id) || self.unrunnable.len() >= UNRUNNABLE_RECORDS_MAX {
+    /// Decides whether a job that could not run is its record's failure, or shows that the command is broken.
+    ///
+    /// It is the record's if the command has run for one that was taken no earlier. A single record whose value the command has read
+    /// proves nothing against the command: it fails if that has run before, and otherwise a follower waits for another record.
+    fn attribute(&mut self, id: JobId, taken_at: Instant, outcome: Outcome) -> Outcome {
+        let Outcome::Unrunnable(failure) = outcome else {
+            self.runnable_at = self.runnable_at.max(Some(taken_at));
+            if self.unrunnable_reason.is_some() && self.result.is_none() && self.unexplained() == 0
+            {
+                self.unrunnable_reason = None;
+            }
+            return outcome;
+        };
+        if self.unrunnable.len() >= UNRUNNABLE_MEMORY {
+            self.unrunnable.pop_first();
+        }
+        let first = *self.unrunnable.entry(id).or_insert(taken_at);
+        let is_single = self.unexplained() == 1 && failure.has_read_value;
+        let (is_repeat, has_run) = (first < taken_at, self.runnable_at.is_some());
+        if Some(first) <= self.runnable_at || is_single && is_repeat && has_run {
+            return Outcome::Failed(failure);
+        }
+        // --count counts the jobs that ran.
+        self.run.left = self.run.left.map(|left| left.saturating_add(1));
+        if !(is_single && (has_run || self.run.args.follow)) {
+            self.unrunnable_reason = Some(failure.reason.clone());
+            let mut running = self.running.keys();
+            let is_hopeless = running.all(|id| self.unrunnable.contains_key(id));
+            if is_repeat && is_hopeless || self.unexplained() >= UNRUNNABLE_RECORDS_MAX {
                 self.stop(Ok(()));
             }
-        } else {
-            self.unrunnable.clear();
         }
+        Outcome::Unrunnable(failure)
+    }
+
+    /// The number of records whose command could not run since it last could.
+    fn unexplained(&self) -> usize {
+        let times = self.unrunnable.values();
+        times.filter(|at| Some(**at) > self.runnable_at).count()
+    }
+
+    fn complete(&mut self, id: JobId, lease: Option<Lease>, outcome: Outcome) {
         match (lease, outcome) {
             (Some(lease), outcome) => self.unacknowledged.push((id, lease, outcome)),
-            (None, Outcome::Failed(JobFailure { reason, .. }) | Outcome::Unrunnable(reason)) => {
-                self.report(id, &reason);
+            (None, Outcome::Failed(failure) | Outcome::Unrunnable(failure)) => {
+                self.report(id, &failure.reason);
             }
             (None, Outcome::Interrupted) => {}
             (None, outcome) => drop(self.orphans.insert(id, (outcome, Instant::now()))),
@@ -342,12 +379,12 @@ impl Worker<'_, '_> {
         }
         self.orphans
             .retain(|_, (_, since)| since.elapsed() < ADOPTION_WINDOW);
-        let mut printed = Ok(());
+        let (mut printed, taken_at) = (Ok(()), Instant::now());
         for (record, lease) in records.iter().zip(leases) {
             if self.jobs.is_none() && printed.is_ok() {
                 printed = self.run.print(&record).map(drop);
             }
-            self.start(&record, lease);
+            self.start(&record, lease, taken_at);
         }
         if let Err(stop) = printed.and_then(|()| self.run.flush()) {
             // They may not have been printed.
@@ -383,7 +420,7 @@ impl Worker<'_, '_> {
         Ok(())
     }
 
-    fn start(&mut self, record: &Fetched<'_>, lease: Lease) {
+    fn start(&mut self, record: &Fetched<'_>, lease: Lease, taken_at: Instant) {
         let id = JobId {
             partition: record.partition,
             offset: record.offset,
@@ -404,19 +441,20 @@ impl Worker<'_, '_> {
                 self.report(id, &message);
             }
             self.run.left = self.run.left.map(|left| left.saturating_sub(1));
-            let started = jobs::command(script, record, lease.delivery).and_then(|mut command| {
-                if self.run.args.keep_stderr {
-                    command.stderr(Stdio::piped());
-                }
-                self.jobs
-                    .as_mut()
-                    .map_or(Ok(()), |jobs| jobs.start(id, command))
-            });
-            match started {
-                Ok(()) => drop(self.running.insert(id, Some(lease))),
-                Err(error) => {
-                    self.complete(id, Some(lease), Outcome::Unrunnable(error.to_string()));
-                }
+            let mut command = jobs::command(script, record, lease.delivery);
+            if self.run.args.keep_stderr {
+                command.stderr(Stdio::piped());
+            }
+            let (jobs, value) = (self.jobs.as_mut(), record.value.unwrap_or_default());
+            if let Some(Err(error)) = jobs.map(|jobs| jobs.start((id, taken_at), command, value)) {
+                let failure = JobFailure {
+                    reason: error.to_string(),
+                    ..JobFailure::default()
+                };
+                let outcome = self.attribute(id, taken_at, Outcome::Unrunnable(failure));
+                self.complete(id, Some(lease), outcome);
+            } else {
+                self.running.insert(id, Some(lease));
             }
         } else {
             self.complete(id, Some(lease), Outcome::Done);
@@ -473,10 +511,8 @@ impl Worker<'_, '_> {
             let info = self.admin.queue(self.queue, "")?;
             self.delivery_limit = info.config(LIMIT_CONFIG).unwrap_or(u32::MAX);
             if *delivery >= self.delivery_limit {
-                *outcome = Outcome::Rejected(JobFailure {
-                    reason: format!("{} in delivery {delivery}, the last", failure.reason),
-                    stderr: failure.stderr.take(),
-                });
+                failure.reason = format!("{} in delivery {delivery}, the last", failure.reason);
+                *outcome = Outcome::Rejected(std::mem::take(failure));
             }
         }
         Ok(())
@@ -490,7 +526,7 @@ impl Worker<'_, '_> {
                 "{reason}; retrying in {} s",
                 retry_delay(delivery).as_secs()
             ),
-            Outcome::Unrunnable(reason) => format!("{reason}; released"),
+            Outcome::Unrunnable(failure) => format!("{}; released", failure.reason),
         };
         self.report(id, &message);
         if !self.run.args.follow && matches!(outcome, Outcome::Rejected(_)) {
@@ -536,7 +572,7 @@ impl Worker<'_, '_> {
 fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
     match outcome {
         Outcome::Done => format!("ACCEPT {receipt}"),
-        Outcome::Rejected(JobFailure { reason, stderr }) => {
+        Outcome::Rejected(JobFailure { reason, stderr, .. }) => {
             let encoded = stderr.as_ref().map(|bytes| STANDARD.encode(bytes));
             let option = encoded.map_or_else(String::new, |text| format!("stderr={text} "));
             format!("REJECT {option}{receipt} {reason}")
