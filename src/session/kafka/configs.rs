@@ -7,7 +7,6 @@ use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::broker::configs::{DEFAULT, Level, Setting, Source, Type};
 use crate::fs::Fs;
-use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::admin::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
@@ -17,6 +16,7 @@ use crate::protocol::wire::messages::configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
+use crate::protocol::wire::{ErrorCode, Response};
 use crate::session::request::Event;
 use crate::work;
 
@@ -299,18 +299,7 @@ pub(super) fn alter_configs<F: Fs>(
         (one.resource_type, one.resource_name, changes.collect())
     });
     let (resources, dry_run): (Vec<_>, _) = (resources.collect(), request.validate_only);
-    alter(
-        &resources,
-        dry_run,
-        replace,
-        context,
-        |responses, context| {
-            context.answer(&AlterConfigsResponse {
-                throttle_time_ms: 0,
-                responses,
-            })
-        },
-    )
+    alter::<_, AlterConfigsResponse<'_>>(&resources, dry_run, replace, context)
 }
 
 /// The overrides that the request does not name are removed.
@@ -353,27 +342,15 @@ pub(super) fn change_configs<F: Fs>(
         changes.collect()
     };
     let (resources, dry_run): (Vec<_>, _) = (resources.collect(), request.validate_only);
-    alter(
-        &resources,
-        dry_run,
-        derive,
-        context,
-        |responses, context| {
-            context.answer(&IncrementalAlterConfigsResponse {
-                throttle_time_ms: 0,
-                responses,
-            })
-        },
-    )
+    alter::<_, IncrementalAlterConfigsResponse<'_>>(&resources, dry_run, derive, context)
 }
 
-/// Alters each resource, given by its type and name, and passes the results to `respond`.
-fn alter<F: Fs>(
+/// Alters each resource, given by its type and name, and sends the results in the response `R`.
+fn alter<F: Fs, R: Response + Default>(
     resources: &[(i8, &str, Vec<Change>)],
     validate_only: bool,
     derive: Derive,
     context: &mut Context<'_, F>,
-    respond: fn(Vec<AlterConfigsResult<'_>>, &mut Context<'_, F>) -> Step<F>,
 ) -> Step<F> {
     if context.has_busy_topic(resources.iter().map(|one| one.1)) {
         return Step::Retry(Event::NextTurn);
@@ -392,25 +369,19 @@ fn alter<F: Fs>(
             .map(|(name, value)| (*name, value.as_deref().unwrap_or(DEFAULT)));
         entity.alter(configs.collect(), validate_only, caller)
     };
-    context.each(
-        unique(resources, |one| (one.0, one.1))
-            .map(|((kind, name, given), once)| (*kind, (*name).to_owned(), given.clone(), once)),
-        move |(kind, name, given, once), context| {
-            let result = once.and_then(|()| apply(kind, &name, &given, &mut context.caller));
-            (kind, name, result)
-        },
-        move |results, context| {
-            let results = results
-                .iter()
-                .map(|(kind, name, result)| AlterConfigsResult {
-                    error_code: result.code(),
-                    error_message: result.message(),
-                    resource_type: *kind,
-                    resource_name: name,
-                });
-            respond(results.collect(), context)
-        },
-    )
+    let items = unique(resources, |one| (one.0, one.1))
+        .map(|((kind, name, given), once)| (*kind, (*name).to_owned(), given.clone(), once));
+    context.list_each::<R, _>(items.collect(), move |item, context, row| {
+        work::charge(work::CALL);
+        let (kind, name, given, once) = item;
+        let result = once.and_then(|()| apply(kind, &name, &given, &mut context.caller));
+        row.write(&AlterConfigsResult {
+            error_code: result.code(),
+            error_message: result.message(),
+            resource_type: kind,
+            resource_name: &name,
+        });
+    })
 }
 
 /// The value of a setting after an incremental change.

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::iter::zip;
 
 use crate::api::{
-    GroupDescription, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined, MemberAnswer,
-    Membership, RequestError,
+    GroupDescription, GroupFault, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined,
+    MemberAnswer, Membership, RequestError,
 };
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
@@ -80,14 +80,12 @@ pub(super) fn sync_group<F: Fs>(
         .map(|share| (share.member_id, share.assignment))
         .collect();
     let said = (request.protocol_type, request.protocol_name);
-    if context.call.version >= SYNC_WITH_PROTOCOL && said.0.and(said.1).is_none() {
-        return context.answer(&SyncGroupResponse {
-            error_code: ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
-            ..SyncGroupResponse::default()
-        });
-    }
+    let result = if context.call.version >= SYNC_WITH_PROTOCOL && said.0.and(said.1).is_none() {
+        Err(GroupFault::InconsistentProtocol.into())
+    } else {
+        context.caller.sync_group(&membership, said, &assignments)
+    };
     let named = [said.0, said.1].map(|name| name.map(str::to_owned));
-    let result = context.caller.sync_group(&membership, said, &assignments);
     MemberRequest::new(request.group_id, Some(named)).respond(&result, context)
 }
 

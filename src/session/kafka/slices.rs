@@ -63,7 +63,7 @@ impl<F: Fs> Context<'_, F> {
     pub(super) fn list_each<R: Response + Default, I: 'static>(
         &mut self,
         items: Vec<I>,
-        write: impl Fn(I, &Context<'_, F>, Element<'_, R>) + 'static,
+        write: impl Fn(I, &mut Context<'_, F>, Element<'_, R>) + 'static,
     ) -> Step<F> {
         let (mut items, version) = (items.into_iter(), self.call.version);
         let mut listing = Listing::of_items(items.len(), ITEM_BYTES);

@@ -164,34 +164,23 @@ pub(super) fn delete_topics<F: Fs>(
         return Step::Retry(Event::NextTurn);
     }
     let topics = unique(&request.topics, |topic| (topic.name, topic.topic_id));
-    context.each(
-        topics.map(|(topic, once)| (topic.name.map(str::to_owned), topic.topic_id, once)),
-        |(given, id, once), context| {
-            let caller = &mut context.caller;
-            let name = given
-                .as_deref()
-                .or_else(|| caller.topic_name_for_deletion(id));
-            let name = name.map(str::to_owned);
-            let result =
-                once.and_then(|()| delete_topic(name.as_deref(), given.is_some(), id, caller));
-            let shown = name.filter(|name| name != HIDDEN_TOPIC).or(given);
-            (shown, id, result)
-        },
-        |results, context| {
-            let responses = results
-                .iter()
-                .map(|(name, id, result)| DeletableTopicResult {
-                    name: name.as_deref(),
-                    topic_id: *result.as_ref().unwrap_or(id),
-                    error_code: result.code(),
-                    error_message: result.message(),
-                });
-            context.answer(&DeleteTopicsResponse {
-                responses: responses.collect(),
-                ..DeleteTopicsResponse::default()
-            })
-        },
-    )
+    let items = topics.map(|(topic, once)| (topic.name.map(str::to_owned), topic.topic_id, once));
+    context.list_each::<DeleteTopicsResponse<'_>, _>(items.collect(), |item, context, row| {
+        work::charge(work::CALL);
+        let ((given, id, once), caller) = (item, &mut context.caller);
+        let name = given
+            .as_deref()
+            .or_else(|| caller.topic_name_for_deletion(id));
+        let name = name.map(str::to_owned);
+        let result = once.and_then(|()| delete_topic(name.as_deref(), given.is_some(), id, caller));
+        let shown = name.filter(|name| name != HIDDEN_TOPIC).or(given);
+        row.write(&DeletableTopicResult {
+            name: shown.as_deref(),
+            topic_id: *result.as_ref().unwrap_or(&id),
+            error_code: result.code(),
+            error_message: result.message(),
+        });
+    })
 }
 
 /// Deletes a topic and returns its id. `name` is the request's if it `is_named`, or else that of the request's id.
