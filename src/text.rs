@@ -22,17 +22,11 @@ pub(crate) fn printable(text: &[u8]) -> Cow<'_, [u8]> {
         return Cow::Borrowed(text);
     }
     let mut out = Vec::with_capacity(text.len() + text.len() / 4);
-    let mut utf8 = [0; 4];
     for chunk in text.utf8_chunks() {
         for character in chunk.valid().chars() {
-            let bytes = character.encode_utf8(&mut utf8).as_bytes();
-            if is_harmless(character) {
-                out.extend_from_slice(bytes);
-            } else {
-                hex(bytes, &mut out);
-            }
+            push_printable(character, &mut out);
         }
-        hex(chunk.invalid(), &mut out);
+        push_hex(chunk.invalid(), &mut out);
     }
     Cow::Owned(out)
 }
@@ -48,9 +42,23 @@ pub(crate) fn is_harmless(character: char) -> bool {
     }
 }
 
-fn hex(bytes: &[u8], out: &mut Vec<u8>) {
+/// Appends the character if it is harmless, and otherwise the escapes of its bytes.
+#[inline]
+pub(crate) fn push_printable(character: char, out: &mut Vec<u8>) {
+    let mut utf8 = [0; 4];
+    let bytes = character.encode_utf8(&mut utf8).as_bytes();
+    if is_harmless(character) {
+        out.extend_from_slice(bytes);
+    } else {
+        push_hex(bytes, out);
+    }
+}
+
+/// Appends `\x` and two hex digits for each byte.
+pub(crate) fn push_hex(bytes: &[u8], out: &mut Vec<u8>) {
+    let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).map_or(b'0', |c| c as u8);
     for byte in bytes {
-        out.extend_from_slice(format!("\\x{byte:02x}").as_bytes());
+        out.extend_from_slice(&[b'\\', b'x', digit(byte >> 4), digit(byte & 15)]);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::text::is_harmless;
+use crate::text::{push_hex, push_printable};
 
 /// How many bytes of a value from outside a message quotes.
 pub const QUOTED_BYTES_MAX: usize = 80;
@@ -11,12 +11,17 @@ pub const QUOTED_BYTES_MAX: usize = 80;
 /// [`escape`].
 #[must_use]
 pub fn quoted(value: &[u8]) -> String {
-    let mut out = Vec::new();
-    escape(value.get(..QUOTED_BYTES_MAX).unwrap_or(value), &mut out);
-    if value.len() > QUOTED_BYTES_MAX {
-        out.extend_from_slice(b"...");
+    match value.split_at_checked(QUOTED_BYTES_MAX) {
+        Some((start, [_, ..])) => escaped(start) + "...",
+        _ => escaped(value),
     }
-    String::from_utf8_lossy(&out).into_owned()
+}
+
+/// The result of [`escape`] as a string.
+pub(crate) fn escaped(value: &[u8]) -> String {
+    let mut text = Vec::new();
+    escape(value, &mut text);
+    String::from_utf8_lossy(&text).into_owned()
 }
 
 /// A number and its noun in the form that fits: `1 record`, `2 records`, `0 batches`.
@@ -41,29 +46,11 @@ pub fn escape(value: &[u8], out: &mut Vec<u8>) {
                 '\t' => out.extend_from_slice(b"\\t"),
                 '\n' => out.extend_from_slice(b"\\n"),
                 '\r' => out.extend_from_slice(b"\\r"),
-                c => {
-                    let mut utf8 = [0; 4];
-                    let bytes = c.encode_utf8(&mut utf8).as_bytes();
-                    if is_harmless(c) {
-                        out.extend_from_slice(bytes);
-                    } else {
-                        for &byte in bytes {
-                            escape_hex(byte, out);
-                        }
-                    }
-                }
+                other => push_printable(other, out),
             }
         }
-        chunk
-            .invalid()
-            .iter()
-            .for_each(|&byte| escape_hex(byte, out));
+        push_hex(chunk.invalid(), out);
     }
-}
-
-fn escape_hex(byte: u8, out: &mut Vec<u8>) {
-    let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).map_or(b'0', |c| c as u8);
-    out.extend_from_slice(&[b'\\', b'x', digit(byte >> 4), digit(byte & 15)]);
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use std::os::fd::AsFd;
 use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
 
 use crate::api::units::DURATIONS;
-use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted};
-use crate::client::words::escaped;
+use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted, escaped};
 use crate::client::{Admin, Endpoint, Error};
 use crate::config::LISTEN;
 use crate::json;

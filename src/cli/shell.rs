@@ -10,10 +10,9 @@ use std::process::ExitCode;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 
-use crate::api::counted;
+use crate::api::{counted, escaped};
 use crate::client::Endpoint;
 use crate::client::wire::Connection;
-use crate::client::words::escaped;
 use crate::protocol::http::{First, first_line};
 use crate::protocol::line::table::{self, VerbSpec};
 

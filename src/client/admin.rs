@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use crate::api::word::{escape, unescape};
 use crate::api::{
     ConfigSource, ErrorCode, OffsetSpec, PartitionHealth, PartitionInfo, TimeSpec, TopicInfo,
+    escaped,
 };
 use crate::client::Endpoint;
 
 use super::Error;
 use super::wire::Connection;
 use super::words::{
-    corrupt_range, escaped, group_line, number_of, numbers, offset_words, text_of, time_words,
-    topic_word, word,
+    corrupt_range, group_line, number_of, numbers, offset_words, text_of, time_words, topic_word,
+    word,
 };
 
 /// A topic, a partition of it, and the next offset that is wanted.

@@ -105,13 +105,6 @@ pub(super) fn unescape(field: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The reverse of [`unescape`].
-pub(crate) fn escaped(bytes: &[u8]) -> String {
-    let mut text = Vec::new();
-    crate::api::escape(bytes, &mut text);
-    String::from_utf8_lossy(&text).into_owned()
-}
-
 /// An offset as a request names it.
 pub(super) fn offset_words(offset: OffsetSpec) -> Result<String, Error> {
     Ok(match offset {
