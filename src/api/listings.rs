@@ -1,5 +1,6 @@
 //! Rows of listings, and what the page shows of a partition.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::api::Traffic;
@@ -185,7 +186,20 @@ pub struct Stretch {
     pub max_bytes: u64,
 }
 
-/// What was found in it.
+impl Stretch {
+    /// A stretch for a reader that wants every record.
+    pub(crate) fn new(offsets: Range<i64>, max_records: u64, max_bytes: u64) -> Self {
+        Self {
+            from: offsets.start,
+            to: offsets.end,
+            max_records,
+            max_seen: max_records,
+            max_bytes,
+        }
+    }
+}
+
+/// What was found in a [`Stretch`].
 #[derive(Debug, Default)]
 pub struct Browsed {
     /// The records that were wanted.

@@ -270,17 +270,6 @@ impl<'a, F: Fs> Caller<'a, F> {
         !policy.is_protected() || policy.describes_all(&identity.principal, identity.address, kind)
     }
 
-    /// Whether listings may omit topics, groups or transactions.
-    pub(crate) fn is_filtered(&self) -> bool {
-        ![
-            ResourceType::Topic,
-            ResourceType::Group,
-            ResourceType::TransactionalId,
-        ]
-        .into_iter()
-        .all(|kind| self.sees_all(kind))
-    }
-
     /// The broker, for facts that name no topic, group or transaction.
     pub(super) fn general(&self) -> &Broker<F> {
         self.broker

@@ -66,13 +66,7 @@ impl<F: Fs> Caller<'_, F> {
     /// The first records among the offsets.
     pub(crate) fn read_schemas(&mut self, offsets: Range<i64>) -> Result<Browsed, RequestError> {
         self.check_admitted()?;
-        let stretch = Stretch {
-            from: offsets.start,
-            to: offsets.end,
-            max_records: u64::MAX,
-            max_seen: u64::MAX,
-            max_bytes: READ_BYTES,
-        };
+        let stretch = Stretch::new(offsets, u64::MAX, READ_BYTES);
         let reader = Reader::new(self.connection());
         self.own_state()
             .store

@@ -48,6 +48,7 @@ pub(super) fn broker<F: Fs>(
     let may_see_stats = caller.may(Operation::Describe, Resource::Cluster);
     let stats = may_see_stats.then(|| caller.execute(&Request::Stats));
     let stats = stats.transpose()?;
+    let mut kinds = ResourceType::all().filter(|&kind| kind != ResourceType::Cluster);
     let (settings, started) = (caller.settings(), caller.started());
     Ok(object(|broker| {
         broker
@@ -62,7 +63,7 @@ pub(super) fn broker<F: Fs>(
                 now.mono.saturating_sub(started.mono).as_millis(),
             )
             .text("advertised", &advertised.to_string())
-            .flag("filtered", caller.is_filtered())
+            .flag("filtered", kinds.any(|kind| !caller.sees_all(kind)))
             .flag("writes", context.shared.http.has_writes);
         let Some(Response::Stats(stats)) = stats else {
             return;

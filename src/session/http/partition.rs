@@ -2,7 +2,7 @@
 
 use crate::api::{
     ApiError, ErrorCode, Explanation, IndexRow, OffsetSpec, RecordState, Request as Ask, Response,
-    SegmentOverview, Target, TimeSpec, quoted,
+    SegmentOverview, Stretch, Target, TimeSpec, quoted,
 };
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -13,7 +13,6 @@ use crate::work;
 
 use super::fault::{Fault, object};
 use super::pieces::begin_list;
-use super::records::first_record;
 use super::topics::write_overview;
 use super::{Context, JSON, Started, parameters, write_whole};
 
@@ -209,7 +208,7 @@ pub(super) fn download<F: Fs>(
         ));
     };
     context.caller.resolve(target, OffsetSpec::Offset(offset))?;
-    let stretch = first_record(offset, offset.saturating_add(1));
+    let stretch = Stretch::new(offset..offset.saturating_add(1), 1, 1);
     let browsed = context.caller.browse(target, stretch, |_| true)?;
     let gone = |words: String| Fault::from(ApiError::new(ErrorCode::OffsetOutOfRange, words));
     let Some(stored) = browsed.records.iter().next() else {

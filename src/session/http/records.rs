@@ -402,17 +402,6 @@ fn holds(stored: &StoredRecord<'_>, search: &Finder<'_>) -> bool {
     contents(&stored.record).any(|part| search.find(part).is_some())
 }
 
-/// The limits for reading the first record of a range.
-pub(super) fn first_record(from: i64, to: i64) -> Stretch {
-    Stretch {
-        from,
-        to,
-        max_records: 1,
-        max_seen: 1,
-        max_bytes: 1,
-    }
-}
-
 /// A field of a record is cut behind so many bytes: the whole one is a path of its own.
 const FIELD_BYTES_MAX: usize = 64 * 1024;
 

@@ -144,13 +144,7 @@ impl Replay {
         if !self.is_dry_run && !caller.begin_transaction(Some(&group), None)? {
             return Ok(Continue(Event::NextTurn));
         }
-        let stretch = Stretch {
-            from,
-            to,
-            max_records: PART_RECORDS,
-            max_seen: PART_RECORDS,
-            max_bytes: PART_BYTES,
-        };
+        let stretch = Stretch::new(from..to, PART_RECORDS, PART_BYTES);
         let part = caller.browse(source, stretch, |_| true)?;
         self.skipped += usize::from(part.lost.is_some());
         self.position = part.next_offset;

@@ -4,14 +4,13 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use serde::Deserialize;
 
-use crate::api::{GroupKind, OffsetSpec, Request, Target, counted, word};
+use crate::api::{GroupKind, OffsetSpec, Request, Stretch, Target, counted, word};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Activity, Caller, Outcome, Ticket};
 use crate::fs::Fs;
 use crate::protocol::http::Status;
 use crate::protocol::line::offsets;
 use crate::session::http::fault::{Fault, object};
-use crate::session::http::records::first_record;
 use crate::session::http::{Context, Progress, Started};
 use crate::session::request::Event;
 use crate::session::target;
@@ -155,7 +154,7 @@ impl Reset {
             let log = caller.partition_overview(target)?.info;
             // Markers, aborted records and compacted offsets may precede the record.
             let from = progress.committed.unwrap_or(0).max(log.earliest);
-            let found = caller.browse(target, first_record(from, log.latest), |_| true)?;
+            let found = caller.browse(target, Stretch::new(from..log.latest, 1, 1), |_| true)?;
             let first = found.records.iter().next().map(|first| first.offset + 1);
             let first = first.or(found.lost.map(|(_, end)| end));
             first.ok_or_else(|| Fault::bad(format!("{topic}/{partition} has no record to skip")))?
