@@ -78,10 +78,8 @@ impl Stats {
 
 impl<F: Fs> Broker<F> {
     pub(crate) fn set_memory_use(&mut self, bytes: usize, waiters: usize) {
-        (
-            self.store.stats.memory_bytes,
-            self.store.stats.memory_waiters,
-        ) = (bytes, waiters);
+        self.store.stats.memory_bytes = bytes;
+        self.store.stats.memory_waiters = waiters;
     }
 
     pub(crate) fn set_certificate_validity(&mut self, expiry_ms: u64, lifetime_ms: u64) {

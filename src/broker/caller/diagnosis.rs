@@ -122,10 +122,8 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The offsets after the last stable offset of a partition; 0 if it is hidden.
     pub(crate) fn held_back(&self, topic: &str, partition: u32) -> u64 {
-        let log = self.if_visible(Topic(topic.as_bytes())).and_then(|broker| {
-            let key = broker.store.partition_keys(topic).get(partition as usize)?;
-            Some(&broker.store.partitions.get(*key)?.log)
-        });
+        let broker = self.if_visible(Topic(topic.as_bytes()));
+        let log = broker.and_then(|all| all.store.log(all.store.partition_key(topic, partition)?));
         log.map_or(0, |log| {
             log.high_watermark().abs_diff(log.last_stable_offset())
         })

@@ -241,12 +241,9 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
-        self.visible(
-            |broker| broker.groups.group_ids(name.unwrap_or_default()),
-            |group| Group(group),
-        )
-        .find(|&group| Some(group) != name)
-        .map(Rc::from)
+        self.visible_groups(name.unwrap_or_default())
+            .find(|&group| Some(group) != name)
+            .map(Rc::from)
     }
 
     pub(crate) fn has_group_in(&self, group: &[u8], topic: &str) -> bool {
@@ -334,8 +331,12 @@ impl<F: Fs> Caller<'_, F> {
         &'s self,
         group: &'s [u8],
     ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
-        self.visible(|broker| broker.groups.group_ids(group), |id| Group(id))
+        self.visible_groups(group)
             .map(|id| (id, self.general().groups.group_summary(id)))
+    }
+
+    fn visible_groups<'s>(&'s self, first: &'s [u8]) -> impl Iterator<Item = &'s [u8]> {
+        self.visible(|broker| broker.groups.group_ids(first), |id| Group(id))
     }
 
     pub(crate) fn consumer_heartbeat(

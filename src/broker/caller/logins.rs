@@ -285,20 +285,12 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn is_mechanism_enabled(&self, name: &str) -> bool {
-        self.general()
-            .store
-            .in_force(None)
-            .contains("sasl.enabled.mechanisms", name)
+        self.defaults().contains("sasl.enabled.mechanisms", name)
     }
 
     /// `connections.max.reauth.ms`; zero if a login never expires.
     pub(crate) fn session_lifetime(&self) -> Duration {
-        Duration::from_millis(
-            self.general()
-                .store
-                .in_force(None)
-                .number("connections.max.reauth.ms")
-                .unsigned_abs(),
-        )
+        let ms = self.defaults().number("connections.max.reauth.ms");
+        Duration::from_millis(ms.unsigned_abs())
     }
 }

@@ -45,11 +45,7 @@ impl StoredOffsets {
             );
             return;
         };
-        let place = Place {
-            group: &group,
-            topic,
-            partition,
-        };
+        let place = Place::new(&group, topic, partition);
         match value.flatten() {
             None => self.committed.remove(place),
             Some(commit) => self.committed.set(place, commit, record.timestamp),
@@ -107,19 +103,12 @@ impl<F: Fs> Coordinator<'_, F> {
             self.restore_members(members, now);
         }
         self.groups.set_time(now.wall_ms);
-        let (topics, partitions, unserved) = (
-            &self.store.topics,
-            &self.store.partitions,
-            &self.store.unserved,
-        );
         self.groups.committed.compare(|topic, number| {
-            if unserved.contains_key(topic) {
+            if self.store.unserved.contains_key(topic) {
                 // Nobody knows where it ends.
                 return Some(i64::MAX);
             }
-            let topic = topics.named(topic.as_bytes())?;
-            let key = topic.partitions.get(usize::try_from(number).ok()?)?;
-            let log = &partitions.get(*key)?.log;
+            let log = self.store.log(self.store.partition_key(topic, number)?)?;
             Some(if log.is_offline() {
                 i64::MAX
             } else {

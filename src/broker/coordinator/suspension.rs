@@ -201,22 +201,16 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// Replaces the state in memory, unless a log cannot be read.
     fn reload(&mut self, now: Now) {
-        match (self.replay_groups(), self.replay_transactions()) {
+        let (log, error) = match (self.replay_groups(), self.replay_transactions()) {
             (Ok((offsets, members)), Ok(states)) => {
                 let is_first = std::mem::take(&mut self.store.durability.are_groups_unloaded);
                 self.restore_offsets(offsets, is_first.then_some(members), now);
-                self.restore_transactions(states, now);
+                return self.restore_transactions(states, now);
             }
-            (Err(error), _) => drop(
-                self.store
-                    .durability
-                    .fail_state(OFFSETS.topic, errors::of_system(&error)),
-            ),
-            (_, Err(error)) => drop(
-                self.store
-                    .durability
-                    .fail_state(STATE.topic, errors::of_system(&error)),
-            ),
-        }
+            (Err(error), _) => (OFFSETS, error),
+            (_, Err(error)) => (STATE, error),
+        };
+        let error = errors::of_system(&error);
+        self.store.durability.fail_state(log.topic, error);
     }
 }

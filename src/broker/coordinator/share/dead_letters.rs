@@ -45,12 +45,8 @@ impl<F: Fs> Coordinator<'_, F> {
         if !self.groups.shares.in_topic(group, topic).is_empty() {
             return invalid("names a topic that the group reads; choose another");
         }
-        let first = self
-            .store
-            .partition_keys(topic)
-            .first()
-            .and_then(|&key| self.store.partitions.get(key));
-        match first.map(|partition| partition.log.config()) {
+        let first = self.store.partition_key(topic, 0);
+        match first.and_then(|key| Some(self.store.log(key)?.config())) {
             Some(config) if config.cleanup.compacts() || config.record_version == Layout::V1 => {
                 invalid(
                     "names a topic that cannot keep every dead letter; set its cleanup.policy=delete and record.version=3",
@@ -264,20 +260,17 @@ fn headers(
     reason: &[u8],
 ) -> Vec<u8> {
     let (reason, stderr) = unpack_failure(reason);
+    let number = |text: String| Some(text.into_bytes());
     let added = [
-        ("topic", source.topic.as_bytes().to_vec()),
-        ("partition", source.number.to_string().into_bytes()),
-        ("offset", stored.offset.to_string().into_bytes()),
-        ("group", source.group.as_bytes().to_vec()),
-        ("delivery.count", deliveries.to_string().into_bytes()),
-        ("message", reason.to_vec()),
+        ("topic", Some(source.topic.as_bytes().to_vec())),
+        ("partition", number(source.number.to_string())),
+        ("offset", number(stored.offset.to_string())),
+        ("group", Some(source.group.as_bytes().to_vec())),
+        ("delivery.count", number(deliveries.to_string())),
+        ("message", Some(reason.to_vec())),
+        ("stderr", stderr.map(<[u8]>::to_vec)),
     ]
-    .map(|(name, value)| (name, Some(value)));
-    let added: Vec<_> = added
-        .into_iter()
-        .chain([("stderr", stderr.map(<[u8]>::to_vec))])
-        .map(|(name, value)| (format!("{DEAD_LETTER_HEADER_PREFIX}{name}"), value))
-        .collect();
+    .map(|(name, value)| (format!("{DEAD_LETTER_HEADER_PREFIX}{name}"), value));
     let own = format::headers(stored.record.headers)
         .filter(|(name, _)| added.iter().all(|(new, _)| new.as_bytes() != *name));
     let all = own.chain(
