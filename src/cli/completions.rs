@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::builder::{PossibleValue, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, ValueEnum};
-use clap_complete::shells;
+use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::{Cli, Failure};
@@ -45,12 +45,7 @@ Examples:
 const MISNAMED: &str = "mini__subcmd__broker";
 const NAMED: &str = "mini__broker";
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Shell {
-    Bash,
-    Zsh,
-    Fish,
-}
+const SHELLS: [Shell; 3] = [Shell::Bash, Shell::Zsh, Shell::Fish];
 
 /// Takes the name of a shell. A name that is none gets no other suggested for its looks: tcsh is no zsh.
 #[derive(Debug, Clone)]
@@ -66,14 +61,15 @@ impl TypedValueParser for ShellParser {
         value: &OsStr,
     ) -> Result<Shell, clap::Error> {
         let name = value.to_string_lossy();
-        Shell::from_str(&name, false).map_err(|_| {
+        let found = SHELLS.into_iter().find(|shell| shell.to_string() == name);
+        found.ok_or_else(|| {
             let words = format!("there are no completions for {name}, only for bash, zsh, fish");
             command.clone().error(ErrorKind::InvalidValue, words)
         })
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        let shells = Shell::value_variants().iter();
+        let shells = SHELLS.iter();
         Some(Box::new(shells.filter_map(ValueEnum::to_possible_value)))
     }
 }
@@ -86,15 +82,11 @@ pub fn completions(args: &CompletionsArgs) -> Result<ExitCode, Failure> {
     let mut command = Cli::command();
     let name = command.get_name().to_owned();
     let mut script = Vec::new();
-    match args.shell {
-        Shell::Bash => {
-            clap_complete::generate(shells::Bash, &mut command, name, &mut script);
-            // clap_complete names the states of a program with a hyphen in two ways (clap-rs/clap#6421).
-            let text = String::from_utf8_lossy(&script);
-            script = text.replace(MISNAMED, NAMED).into_bytes();
-        }
-        Shell::Zsh => clap_complete::generate(shells::Zsh, &mut command, name, &mut script),
-        Shell::Fish => clap_complete::generate(shells::Fish, &mut command, name, &mut script),
+    clap_complete::generate(args.shell, &mut command, name, &mut script);
+    if args.shell == Shell::Bash {
+        // clap_complete names the states of a program with a hyphen in two ways (clap-rs/clap#6421).
+        let text = String::from_utf8_lossy(&script);
+        script = text.replace(MISNAMED, NAMED).into_bytes();
     }
     print(&script)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::fmt::Write;
-use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -12,7 +11,6 @@ use crate::broker::{KEEPS_ALL, is_internal};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{RETENTION_TOTAL_BYTES, parse_config};
 use crate::fs::disk::DiskFs;
-use crate::storage::Error;
 use crate::storage::cleanup::forecast::{Forecast, forecast, forecast_total};
 use crate::storage::cleanup::retention::{Reason, SegmentFacts};
 use crate::storage::data_dir::{Checkpoints, partition_dir_name, topics_of};
@@ -94,7 +92,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             match forecast(&DiskFs, &dir, log_start, &config, now_ms) {
                 Ok(forecast) => found.add(&topic.name, partition, in_force, forecast),
                 // A broker deletes topics and segments while this looks.
-                Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(failed(error)),
             }
         }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io::{self, BufWriter, IsTerminal, Write};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -197,13 +198,6 @@ struct Shell<W: Write> {
     next: Option<Vec<u8>>,
 }
 
-/// What comes after a line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Next {
-    Line,
-    End,
-}
-
 impl<W: Write> Shell<W> {
     fn interact(&mut self, endpoint: &Endpoint) -> Result<(), Stop> {
         let history = history_file();
@@ -228,7 +222,7 @@ impl<W: Write> Shell<W> {
 
     fn lines(&mut self) -> Result<(), Stop> {
         while let Some(line) = self.next("mini-broker> ")? {
-            if !is_idle(&line) && self.line(&line)? == Next::End {
+            if !is_idle(&line) && self.line(&line)?.is_break() {
                 return Ok(self.source.check_end()?);
             }
         }
@@ -248,7 +242,7 @@ impl<W: Write> Shell<W> {
     }
 
     /// Sends a line, with its payload where it has one, and prints the reply.
-    fn line(&mut self, line: &[u8]) -> Result<Next, Stop> {
+    fn line(&mut self, line: &[u8]) -> Result<ControlFlow<()>, Stop> {
         let mut request = [line, b"\n"].concat();
         if let Some(mut payload) = Payload::of(line) {
             self.read_payload(&mut payload)?;
@@ -285,7 +279,7 @@ impl<W: Write> Shell<W> {
             },
         }
         self.out.flush().map_err(Stop::stdout)?;
-        Ok(if is_quit { Next::End } else { Next::Line })
+        Ok(if is_quit { Break(()) } else { Continue(()) })
     }
 
     /// Prints the stream that `line` has started.
@@ -322,14 +316,14 @@ impl<W: Write> Shell<W> {
     }
 
     /// Where the payload is not as long as its request says, nobody can tell where the next request of a file begins.
-    fn wrong_payload(&mut self, words: String) -> Result<Next, Stop> {
+    fn wrong_payload(&mut self, words: String) -> Result<ControlFlow<()>, Stop> {
         if self.source.arguments.is_none() && self.source.editor.is_none() {
             let more = "; nor was anything after it, which may belong to the payload";
             return Err(Failure::Failed(words + more).into());
         }
         self.had_error = true;
         say(&words);
-        Ok(Next::Line)
+        Ok(Continue(()))
     }
 
     /// Prints counted bytes: as they stand, but stored records on a terminal with escapes.

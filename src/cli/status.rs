@@ -52,17 +52,12 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     if args.json {
         json::object(&mut out, |status| {
             status.flag("healthy", problems.is_empty());
-            for (name, lines) in [("problems", &problems), ("warnings", &warnings)] {
-                status.value(name, |out| {
-                    json::list(lines, out, |text, out| json::string(text, out));
-                });
-            }
-            status.value("stats", |out| {
-                json::object(out, |all| {
-                    for (name, value) in &counters {
-                        all.number(name, *value);
-                    }
-                });
+            status.texts("problems", &problems);
+            status.texts("warnings", &warnings);
+            status.object("stats", |all| {
+                for (name, value) in &counters {
+                    all.number(name, *value);
+                }
             });
         });
         out.push(b'\n');

@@ -9,6 +9,21 @@ use crate::sys;
 
 use super::Failure;
 
+/// Whether a name matches a pattern in which `*` stands for any text.
+pub(super) fn is_match(pattern: &str, name: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else {
+        return pattern == name;
+    };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = name
+        .strip_prefix(start)
+        .and_then(|rest| rest.strip_suffix(end));
+    let mut parts = middle.split('*');
+    let rest =
+        inner.and_then(|inner| parts.try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)));
+    rest.is_some()
+}
+
 /// The topic, and the partition where one is named.
 ///
 /// # Errors

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use crate::api::ErrorCode;
 use crate::cli::failure::Failure;
 use crate::cli::online::{self, print_out};
+use crate::cli::target::is_match;
 use crate::client::{Admin, ConfigSource};
 use crate::mirror::Topic;
 
@@ -88,16 +89,13 @@ pub(super) struct Args {
 impl Args {
     pub(super) fn run(&self) -> Result<ExitCode, Failure> {
         let mut out = String::new();
-        let result = self.execute(&mut out);
+        let result = self.execute(&mut out).map_err(Failure::message);
         // Scripts look for this line on stdout.
-        if let Err(Failure::Usage(message) | Failure::Failed(message)) = &result {
+        if let Err(message) = &result {
             let _ = writeln!(out, "Error while executing topic command : {message}");
         }
         print_out(out.as_bytes())?;
-        result.map_err(|(Failure::Usage(message) | Failure::Failed(message))| {
-            Failure::Failed(message)
-        })?;
-        Ok(ExitCode::SUCCESS)
+        result.map(|()| ExitCode::SUCCESS).map_err(Failure::Failed)
     }
 
     fn execute(&self, out: &mut String) -> Result<(), Failure> {
@@ -174,26 +172,6 @@ fn alternatives(pattern: &str) -> Result<Vec<String>, Failure> {
             pattern.escape_debug()
         ))
     })
-}
-
-/// `*` in the pattern stands for any text.
-fn is_match(pattern: &str, name: &str) -> bool {
-    let Some((start, (middle, end))) = pattern
-        .split_once('*')
-        .map(|(start, rest)| (start, rest.rsplit_once('*').unwrap_or(("", rest))))
-    else {
-        return pattern == name;
-    };
-    let inner = name
-        .strip_prefix(start)
-        .and_then(|rest| rest.strip_suffix(end));
-    inner
-        .and_then(|inner| {
-            middle
-                .split('*')
-                .try_fold(inner, |rest, part| Some(rest.split_once(part)?.1))
-        })
-        .is_some()
 }
 
 fn describe(admin: &mut Admin, name: &str, topic: &Topic, out: &mut String) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::api::quoted;
-use crate::broker::configs::{InForce, Overrides};
+use crate::broker::configs::Overrides;
 use crate::cli::Failure;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{
@@ -150,11 +150,7 @@ pub(super) fn protect_existing_data(plan: &mut Plan) {
     if !may_have_records(&directory) || directory.join(KAFKA_VARIABLES).exists() {
         return;
     }
-    let defaults = InForce {
-        broker: &Overrides::default(),
-        topic: None,
-    };
-    for (name, default, _) in defaults.describe_all() {
+    for (name, default, _) in Overrides::default().in_force().describe_all() {
         if let Some((value, origin)) = plan.settings.get(name)
             && origin.rank == Rank::KafkaVariable
             && DELETING.contains(&name)

@@ -17,7 +17,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args as _, FromArgMatches};
 
-use crate::broker::configs::{Defaults, InForce, Overrides};
+use crate::broker::configs::{Defaults, Overrides};
 use crate::broker::policy_store;
 use crate::fs::disk::DiskFs;
 
@@ -243,11 +243,7 @@ fn print(plan: &Plan) -> Result<(), Failure> {
     }
     let stored =
         Defaults::load(&DiskFs, &plan.data_dir(), Overrides::default()).map_err(Failure::Failed)?;
-    let in_force = InForce {
-        broker: &stored.merged(),
-        topic: None,
-    };
-    for (name, value, source) in in_force.describe_all() {
+    for (name, value, source) in stored.merged().in_force().describe_all() {
         match (source, plan.settings.get(name)) {
             (crate::api::ConfigSource::Broker, _) => row(name, &value, "kafka-configs"),
             (_, Some((value, origin))) => row(name, value, &origin.label),

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use crate::cli::target::is_match;
 use crate::properties::parse_java;
 use crate::text::without_mark;
 
@@ -37,15 +38,7 @@ pub(super) fn variable(name: &str) -> Option<OsString> {
 
 /// Whether a name matches one of these patterns, which may begin or end with `*`.
 pub(super) fn matches(name: &str, patterns: &[&str]) -> bool {
-    patterns.iter().any(|pattern| {
-        let part = pattern.trim_matches('*');
-        match (pattern.starts_with('*'), pattern.ends_with('*')) {
-            (true, true) => name.contains(part),
-            (true, false) => name.ends_with(part),
-            (false, true) => name.starts_with(part),
-            (false, false) => name == part,
-        }
-    })
+    patterns.iter().any(|pattern| is_match(pattern, name))
 }
 
 /// The items of a comma-separated value.
