@@ -38,6 +38,18 @@ const fn gauge<V: Copy>(value: V, name: &'static str, help: &'static str) -> Met
     }
 }
 
+const PREFIX: &str = "mini_broker_";
+
+/// A counter whose name is its key in STATS after the prefix.
+const fn stat_counter(name: &'static str, help: &'static str) -> Metric<&'static str> {
+    counter(name.split_at(PREFIX.len()).1, name, help)
+}
+
+/// A gauge whose name is its key in STATS after the prefix.
+const fn stat_gauge(name: &'static str, help: &'static str) -> Metric<&'static str> {
+    gauge(name.split_at(PREFIX.len()).1, name, help)
+}
+
 /// Each value of STATS. Those in milliseconds and microseconds are given in seconds.
 pub(super) const STATS: &[Metric<&str>] = &[
     gauge(
@@ -45,18 +57,12 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_uptime_seconds",
         "Time since the broker started.",
     ),
-    gauge(
-        "connections",
-        "mini_broker_connections",
-        "Open client connections.",
-    ),
-    gauge(
-        "buffer_bytes",
+    stat_gauge("mini_broker_connections", "Open client connections."),
+    stat_gauge(
         "mini_broker_buffer_bytes",
         "Memory that requests and responses use, of --max-memory-bytes.",
     ),
-    gauge(
-        "buffer_waiters",
+    stat_gauge(
         "mini_broker_buffer_waiters",
         "Connections that wait for memory.",
     ),
@@ -70,18 +76,13 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_certificate_lifetime_seconds",
         "Length of that certificate's validity; 0 without one.",
     ),
-    gauge(
-        "schema_id_conflicts",
+    stat_gauge(
         "mini_broker_schema_id_conflicts",
         "Ids that different schemas claim in _schemas.",
     ),
-    gauge("topics", "mini_broker_topics", "Topics."),
-    gauge(
-        "partitions",
-        "mini_broker_partitions",
-        "Partitions of all topics.",
-    ),
-    gauge("groups", "mini_broker_groups", "Consumer groups."),
+    stat_gauge("mini_broker_topics", "Topics."),
+    stat_gauge("mini_broker_partitions", "Partitions of all topics."),
+    stat_gauge("mini_broker_groups", "Consumer groups."),
     counter(
         "records_in_total",
         "mini_broker_received_records_total",
@@ -102,8 +103,7 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_sent_bytes_total",
         "Bytes of the records sent to readers.",
     ),
-    counter(
-        "fsyncs_total",
+    stat_counter(
         "mini_broker_fsyncs_total",
         "Syncs of partitions, those in the background included.",
     ),
@@ -112,48 +112,39 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_fsync_max_seconds",
         "Longest sync since the broker started.",
     ),
-    counter(
-        "errors_total",
+    stat_counter(
         "mini_broker_errors_total",
         "Requests answered with an error.",
     ),
-    counter(
-        "corrupt_records_total",
+    stat_counter(
         "mini_broker_corrupt_records_total",
         "Corrupt ranges found at startup and by readers.",
     ),
-    gauge(
-        "read_only_partitions",
+    stat_gauge(
         "mini_broker_read_only_partitions",
         "Partitions that refuse records after a disk error.",
     ),
-    gauge(
-        "damaged_partitions",
+    stat_gauge(
         "mini_broker_damaged_partitions",
         "Partitions that are offline, or in which damage was found.",
     ),
-    gauge(
-        "stored_bytes",
+    stat_gauge(
         "mini_broker_stored_bytes",
         "Size of the logs of all partitions.",
     ),
-    gauge(
-        "ready",
+    stat_gauge(
         "mini_broker_ready",
         "1 while the broker accepts writes. /health has the reason for a 0.",
     ),
-    gauge(
-        "offline_topics",
+    stat_gauge(
         "mini_broker_offline_topics",
         "Topics that could not be opened.",
     ),
-    gauge(
-        "coordinators_suspended",
+    stat_gauge(
         "mini_broker_coordinators_suspended",
         "1 while offsets, queues and transactions cannot change, because an internal topic cannot be written.",
     ),
-    gauge(
-        "disk_free_bytes",
+    stat_gauge(
         "mini_broker_disk_free_bytes",
         "Free space for the data directory.",
     ),
@@ -167,8 +158,7 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_retention_deleted_bytes_total",
         "Bytes of the segments deleted by retention.",
     ),
-    gauge(
-        "deleted_files_waiting",
+    stat_gauge(
         "mini_broker_deleted_files_waiting",
         "Deleted files that wait for file.delete.delay.ms.",
     ),
@@ -207,68 +197,53 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_compaction_output_bytes_total",
         "Segment bytes written by finished compaction rounds.",
     ),
-    gauge(
-        "uncleanable_partitions",
+    stat_gauge(
         "mini_broker_uncleanable_partitions",
         "Partitions that cannot be compacted because of damage, a disk error or lack of space.",
     ),
-    gauge(
-        "transactional_ids",
+    stat_gauge(
         "mini_broker_transactional_ids",
         "Transactional ids that the broker knows.",
     ),
-    gauge(
-        "transactions_open",
-        "mini_broker_transactions_open",
-        "Open transactions.",
-    ),
+    stat_gauge("mini_broker_transactions_open", "Open transactions."),
     gauge(
         "transaction_oldest_ms",
         "mini_broker_transaction_oldest_seconds",
         "Age of the oldest open transaction, which holds back readers.",
     ),
-    counter(
-        "transactions_committed_total",
+    stat_counter(
         "mini_broker_transactions_committed_total",
         "Committed transactions.",
     ),
-    counter(
-        "transactions_aborted_total",
+    stat_counter(
         "mini_broker_transactions_aborted_total",
         "Aborted transactions.",
     ),
-    counter(
-        "transactions_timed_out_total",
+    stat_counter(
         "mini_broker_transactions_timed_out_total",
         "Transactions that were aborted by their timeout.",
     ),
-    counter(
-        "queue_delivered_total",
+    stat_counter(
         "mini_broker_queue_delivered_total",
         "Deliveries of records by all queues.",
     ),
-    counter(
-        "queue_accepted_total",
+    stat_counter(
         "mini_broker_queue_accepted_total",
         "Records that workers of queues accepted.",
     ),
-    counter(
-        "queue_expired_total",
+    stat_counter(
         "mini_broker_queue_expired_total",
         "Deliveries whose lock expired.",
     ),
-    counter(
-        "queue_dead_lettered_total",
+    stat_counter(
         "mini_broker_queue_dead_lettered_total",
         "Rejected or exhausted records copied to a dead-letter topic.",
     ),
-    counter(
-        "queue_discarded_total",
+    stat_counter(
         "mini_broker_queue_discarded_total",
         "Rejected or exhausted records of queues without a dead-letter topic.",
     ),
-    counter(
-        "queue_lost_total",
+    stat_counter(
         "mini_broker_queue_lost_total",
         "Unfinished records that queues skipped because they were deleted or corrupt.",
     ),
