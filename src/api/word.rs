@@ -28,14 +28,17 @@ pub(crate) fn unescape(name: &[u8]) -> Option<Cow<'_, [u8]>> {
     let mut whole = parts.next()?.to_vec();
     for part in parts {
         let (digits, rest) = part.split_at_checked(2)?;
-        if !digits.iter().all(u8::is_ascii_hexdigit) {
-            return None;
-        }
-        let digits = std::str::from_utf8(digits).ok()?;
-        whole.push(u8::from_str_radix(digits, 16).ok()?);
+        whole.push(hex_byte(digits)?);
         whole.extend_from_slice(rest);
     }
     Some(Cow::Owned(whole))
+}
+
+/// The byte that exactly two hex digits stand for.
+pub(crate) fn hex_byte(digits: &[u8]) -> Option<u8> {
+    let digits: [u8; 2] = digits.try_into().ok()?;
+    let [high, low] = digits.map(|digit| char::from(digit).to_digit(16));
+    u8::try_from(high? << 4 | low?).ok()
 }
 
 /// The word for the empty group id, under which Kafka clients may commit.

@@ -91,12 +91,8 @@ pub(super) fn unescape(field: &[u8]) -> Vec<u8> {
             Some(b'n') => out.push(b'\n'),
             Some(b'r') => out.push(b'\r'),
             Some(b'x') => {
-                let digits = [bytes.next(), bytes.next()];
-                let value = digits.into_iter().try_fold(0_u8, |value, digit| {
-                    let digit = char::from(digit?).to_digit(16)?;
-                    Some(value << 4 | u8::try_from(digit).ok()?)
-                });
-                out.extend(value);
+                let digits: Vec<u8> = bytes.by_ref().take(2).collect();
+                out.extend(crate::api::word::hex_byte(&digits));
             }
             Some(other) => out.push(other),
             None => out.push(b'\\'),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use memchr::memmem::Finder;
 
+use crate::api::word::hex_byte;
 use crate::api::{
     ApiError, ErrorCode, OffsetSpec, Request as Ask, RequestError, Response, Stretch, Target,
     counted, quoted,
@@ -390,12 +391,7 @@ fn needle(text: Value<'_>, hex: Value<'_>) -> Result<Option<Finder<'static>>, Fa
 }
 
 fn bytes_of_hex(text: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let pairs = text.chunks(2).map(|pair| match pair {
-        &[high, low] => u8::try_from(digit(high)? << 4 | digit(low)?).ok(),
-        _ => None,
-    });
-    pairs.collect()
+    text.chunks(2).map(hex_byte).collect()
 }
 
 fn holds(stored: &StoredRecord<'_>, search: &Finder<'_>) -> bool {
