@@ -146,7 +146,7 @@ impl Admin {
     /// As [`Self::connect`]. A rejected certificate or password is not [retryable](Error::is_retryable).
     pub fn connect_to(endpoint: Endpoint) -> Result<Self, Error> {
         let mut admin = Self::lazy(endpoint);
-        admin.open()?;
+        admin.connection = Some(Connection::open(&admin.endpoint)?);
         Ok(admin)
     }
 
@@ -164,18 +164,14 @@ impl Admin {
         self.limit = limit;
     }
 
-    fn open(&mut self) -> Result<&mut Connection, Error> {
-        let connection = Connection::reopen(&mut self.connection, &self.endpoint)?;
-        connection.set_limit(self.limit);
-        Ok(connection)
-    }
-
     /// Asks over a connection; one that fails is not used again.
     pub(super) fn with<T>(
         &mut self,
         ask: impl FnOnce(&mut Connection) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let result = ask(self.open()?);
+        let connection = Connection::reopen(&mut self.connection, &self.endpoint)?;
+        connection.set_limit(self.limit);
+        let result = ask(connection);
         let is_sound = match &result {
             Ok(_) | Err(Error::Usage(_)) => true,
             Err(error @ Error::Refused(_)) => !error.is_any_refusal(&CLOSING),

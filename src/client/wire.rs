@@ -225,11 +225,7 @@ impl Connection {
     pub(super) fn note_silence(&mut self, since: Instant) {
         if !self.is_told && since.elapsed() >= SILENCE {
             self.is_told = true;
-            log::warn!(
-                "the broker at {} has not answered for {} s; still waiting",
-                self.address,
-                SILENCE.as_secs()
-            );
+            warn_of_silence(&self.address);
         }
     }
 
@@ -476,6 +472,11 @@ impl AsFd for Connection {
 /// How long so many bytes may take, beside a time-out.
 pub(super) fn time_of(bytes: usize) -> Duration {
     Duration::from_millis((bytes / BYTES_PER_MS_MIN) as u64)
+}
+
+pub(super) fn warn_of_silence(broker: &impl std::fmt::Display) {
+    let seconds = SILENCE.as_secs();
+    log::warn!("the broker at {broker} has not answered for {seconds} s; still waiting");
 }
 
 fn is_time_over(error: &io::Error) -> bool {

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use super::super::Error;
 use super::super::endpoint::Stream;
-use super::super::wire::{CONNECT_TIMEOUT, Connection, REPLY_TIMEOUT, SILENCE, after, write_all};
+use super::super::wire::{
+    CONNECT_TIMEOUT, Connection, REPLY_TIMEOUT, SILENCE, after, warn_of_silence, write_all,
+};
 use super::Shared;
 use super::state::State;
 
@@ -183,11 +185,7 @@ fn read(shared: &Shared, mut connection: Connection) {
                 }
                 Some(silence) if silence >= SILENCE && !is_told => {
                     is_told = true;
-                    log::warn!(
-                        "the broker at {} has not answered for {} s; still waiting",
-                        shared.endpoint,
-                        SILENCE.as_secs()
-                    );
+                    warn_of_silence(&shared.endpoint);
                     continue;
                 }
                 // Where nothing was asked, nothing has to come.
