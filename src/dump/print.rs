@@ -36,17 +36,16 @@ pub fn event(style: Style, event: &Event<'_>, out: &mut Vec<u8>) {
             position,
             head,
             records,
-        } if style.json => {
+        } => {
+            if !style.json {
+                return batches::lines(style.payload, *position, head, records.clone(), out);
+            }
             let is_marker = head.attributes.is_control();
             for stored in records.clone().filter(|_| !is_marker) {
                 record(style, *position, &stored, Some("ok"), out).end();
             }
         }
-        Event::Batch {
-            position,
-            head,
-            records,
-        } => batches::lines(style.payload, *position, head, records.clone(), out),
+
         Event::Damage { damage, stored } => match stored {
             Some(stored) => damaged_record(style, damage, stored, out),
             None => stretch(style, damage, out),
