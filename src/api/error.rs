@@ -164,6 +164,11 @@ impl RequestError {
     }
 }
 
+/// The error for an invalid argument: `BAD_ARGUMENT`, or Kafka's `INVALID_REQUEST`.
+pub(crate) fn invalid_request(message: impl Into<String>) -> RequestError {
+    RequestError::new(ErrorCode::BadArgument, message)
+}
+
 impl From<ApiError> for RequestError {
     fn from(error: ApiError) -> Self {
         Self::new(error.code, error.message)

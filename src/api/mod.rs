@@ -36,7 +36,9 @@ use crate::record::{PlainRecord, Records};
 pub use batches::{
     AppendedBatch, BatchFault, BatchRefusal, FetchPart, FetchSize, FetchedPart, Piece,
 };
-pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType, ShareFault};
+pub(crate) use error::{
+    Code, HeartbeatFault, RequestError, ResourceType, ShareFault, invalid_request,
+};
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
 #[cfg(feature = "broker")]
 pub(crate) use group_kinds::{
@@ -44,19 +46,15 @@ pub(crate) use group_kinds::{
     PartitionSet,
 };
 pub use groups::{
-    AckMode, CommitAnswer, CommittedInfo, Consume, GroupInfo, GroupMember, GroupOverview,
-    GroupProgress, INFLIGHT_MAX, StartAt, TailEvent,
-};
-pub use groups::{
-    CommittedOffset, DescribedMember, GroupDescription, GroupFault, GroupState, Join, JoinRefusal,
-    Joined, JoinedMember, MemberAnswer, Membership,
+    AckMode, CommitAnswer, CommittedInfo, CommittedOffset, Consume, DescribedMember,
+    GroupDescription, GroupFault, GroupInfo, GroupMember, GroupOverview, GroupProgress, GroupState,
+    INFLIGHT_MAX, Join, JoinRefusal, Joined, JoinedMember, MemberAnswer, Membership, StartAt,
+    TailEvent,
 };
 pub use listings::{
-    Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
-};
-pub use listings::{
-    ConfigSource, Explanation, IndexStep, PartitionHealth, PartitionInfo, RecordState, SegmentInfo,
-    TopicInfo, TopicSummary,
+    Browsed, ConfigSource, Explanation, IndexRow, IndexRows, IndexStep, PartitionHealth,
+    PartitionInfo, PartitionOverview, RecordState, RetentionOutlook, SegmentInfo, SegmentOverview,
+    Stretch, TopicInfo, TopicSummary,
 };
 #[cfg(feature = "broker")]
 pub(crate) use small_list::SmallList;

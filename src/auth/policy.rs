@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use crate::api::{Code, ErrorCode, RequestError, ResourceType, counted, quoted};
+use crate::api::{Code, RequestError, ResourceType, counted, invalid_request, quoted};
 
 use super::acl::{ANONYMOUS, Acl, Acls, Peer, Permission, WILDCARD};
 use super::credential::{Credential, ITERATIONS, Mechanism};
@@ -291,7 +291,7 @@ impl Policy {
             _ => false,
         };
         if adds && self.users.len() + self.acls.edit().len() + self.quotas.len() >= ENTRIES_MAX {
-            return Err(invalid(format!(
+            return Err(invalid_request(format!(
                 "the limit for users, ACLs and quotas together is {ENTRIES_MAX}; remove some, or use prefixes"
             )));
         }
@@ -304,7 +304,7 @@ impl Policy {
         match change {
             Change::AddUser { name, is_admin } => {
                 if self.users.contains_key(&**name) {
-                    return Err(invalid(format!(
+                    return Err(invalid_request(format!(
                         "user {} already exists; `mini-broker users password` sets a new password",
                         quoted(name.as_bytes())
                     )));
@@ -379,7 +379,7 @@ impl Policy {
         if self.user_mut(name)?.is_admin
             && self.users.values().filter(|user| user.is_admin).count() == 1
         {
-            return Err(invalid(format!(
+            return Err(invalid_request(format!(
                 "{} is the last admin; add another first, or remove all users with `mini-broker secure --off`",
                 quoted(name.as_bytes())
             )));
@@ -396,7 +396,7 @@ impl Change {
             Self::AddUser { name, .. }
                 if name == WILDCARD || name == ANONYMOUS || name.contains(char::is_control) =>
             {
-                Err(invalid(format!(
+                Err(invalid_request(format!(
                     "'{}' cannot be the name of a user",
                     quoted(name.as_bytes())
                 )))
@@ -404,7 +404,7 @@ impl Change {
             Self::AddUser { name, .. } => check_length("user name", name.len()),
             Self::SetCredential(_, credential) => {
                 if !ITERATIONS.contains(&credential.iterations) {
-                    return Err(invalid(format!(
+                    return Err(invalid_request(format!(
                         "the iteration count {} is out of range ({} to {})",
                         credential.iterations,
                         ITERATIONS.start(),
@@ -414,7 +414,7 @@ impl Change {
                 if [credential.stored_key.len(), credential.server_key.len()]
                     != [credential.mechanism.key_bytes(); 2]
                 {
-                    return Err(invalid(format!(
+                    return Err(invalid_request(format!(
                         "a key has the wrong length for {}",
                         credential.mechanism.name()
                     )));
@@ -423,7 +423,7 @@ impl Change {
             }
             Self::AddAcl(acl) => {
                 if acl.kind == ResourceType::Cluster && &*acl.name != CLUSTER_NAME {
-                    return Err(invalid(format!(
+                    return Err(invalid_request(format!(
                         "the name of the cluster resource is {CLUSTER_NAME}"
                     )));
                 }
@@ -433,9 +433,7 @@ impl Change {
             }
             Self::SetQuota(key, _) => {
                 if key.user == Selector::Absent && key.client == Selector::Absent {
-                    return Err(invalid(
-                        "a quota needs a user, a client id or both".to_owned(),
-                    ));
+                    return Err(invalid_request("a quota needs a user, a client id or both"));
                 }
                 for selector in [&key.user, &key.client] {
                     if let Selector::Name(name) = selector {
@@ -456,12 +454,8 @@ fn check_length(what: &str, bytes: usize) -> Result<(), RequestError> {
     if (1..=FIELD_BYTES_MAX).contains(&bytes) {
         return Ok(());
     }
-    Err(invalid(format!(
+    Err(invalid_request(format!(
         "the {what} has {}; it needs 1 to {FIELD_BYTES_MAX}",
         counted(bytes, "byte")
     )))
-}
-
-fn invalid(message: String) -> RequestError {
-    RequestError::new(ErrorCode::BadArgument, message)
 }

@@ -2,7 +2,7 @@
 
 use super::Caller;
 use crate::api::share::ShareProgress;
-use crate::api::{ErrorCode, GroupKind, GroupState, RequestError, quoted};
+use crate::api::{ErrorCode, GroupKind, GroupState, RequestError, invalid_request, quoted};
 use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use crate::auth::Resource::Group;
 use crate::broker::configs::Setting;
@@ -50,7 +50,7 @@ impl<F: Fs> Caller<'_, F> {
                 "{} is a consumer group, not a queue; use another name",
                 quoted(name)
             );
-            return Err(RequestError::new(ErrorCode::BadArgument, message));
+            return Err(invalid_request(message));
         }
         let known = broker.groups.configs.settings(queue);
         let is_valid =

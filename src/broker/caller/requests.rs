@@ -2,7 +2,8 @@
 
 use crate::api::word::group_name;
 use crate::api::{
-    Consume, ErrorCode, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
+    Consume, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
+    invalid_request,
 };
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
@@ -181,7 +182,7 @@ impl<F: Fs> Caller<'_, F> {
             Request::Trim(Target { topic, .. }, _) if self.classify(Topic(topic)) == OwnSchemas => {
                 self.authorize(Delete, Topic(topic))?;
                 let message = "_schemas cannot be trimmed, because its ids would be given to other schemas; delete subjects in the registry instead";
-                Err(RequestError::new(ErrorCode::BadArgument, message))
+                Err(invalid_request(message))
             }
             Request::Delete(topic) | Request::Trim(Target { topic, .. }, _) => {
                 self.authorize_change(Delete, Topic(topic))

@@ -3,7 +3,7 @@
 use super::Coordinator;
 use crate::api::{
     CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec, RequestError,
-    Response, StartAt, TailEvent, Target,
+    Response, StartAt, TailEvent, Target, invalid_request,
 };
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{Acknowledged, Leave, Member, Next, SubscriptionId, Ticket};
@@ -28,15 +28,14 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups.check_group_name(consume.group)?;
         self.store.check_commits()?;
         if consume.topic == TOPIC.as_bytes() {
-            return Err(RequestError::new(
-                ErrorCode::BadArgument,
-                format!("{TOPIC} cannot be consumed, because every commit adds a record to it"),
-            )
+            return Err(invalid_request(format!(
+                "{TOPIC} cannot be consumed, because every commit adds a record to it"
+            ))
             .with_advice("; use TAIL or READ"));
         }
         self.groups
             .check_kind(consume.group, GroupKind::Line)
-            .map_err(|message| RequestError::new(ErrorCode::BadArgument, message))?;
+            .map_err(invalid_request)?;
         self.store.check_any_online(consume.topic)?;
         let topic = self.store.find_topic(consume.topic)?.1.name.clone();
         self.groups.set_time(now.wall_ms);
@@ -412,10 +411,9 @@ fn not_sent(partition: u32, offset: i64, position: i64) -> RequestError {
         last if last >= 0 => format!("{last} is the last offset delivered"),
         _ => "no record was delivered yet".to_owned(),
     };
-    RequestError::new(
-        ErrorCode::BadArgument,
-        format!("offset {offset} of partition {partition} cannot be acknowledged; {sent}"),
-    )
+    invalid_request(format!(
+        "offset {offset} of partition {partition} cannot be acknowledged; {sent}"
+    ))
 }
 
 /// The result of a look at one partition of a consumer.

@@ -1,5 +1,6 @@
 //! The broker's errors in Kafka's codes.
 
+pub(super) use crate::api::invalid_request;
 use crate::api::{
     BatchFault, Code, ErrorCode as Word, GroupFault, HeartbeatFault, RequestError, ResourceType,
     ShareFault, TxnError,
@@ -69,10 +70,6 @@ impl<T> ErrorFields for Result<T, ErrorCode> {
     fn code(&self) -> ErrorCode {
         *self.as_ref().err().unwrap_or(&ErrorCode::NONE)
     }
-}
-
-pub(super) fn invalid_request(message: impl Into<String>) -> RequestError {
-    RequestError::new(Word::BadArgument, message)
 }
 
 pub(super) fn code_of_word(word: Word) -> ErrorCode {

@@ -2,7 +2,7 @@
 
 use std::task::Poll;
 
-use crate::api::{ErrorCode, RequestError, ResourceType};
+use crate::api::{RequestError, ResourceType, invalid_request};
 
 use crate::auth::text::parse_changes;
 use crate::auth::{Mechanism, Named, Principal};
@@ -74,8 +74,7 @@ pub(super) fn security<F: Fs>(
     changes: &str,
     context: &mut Context<'_, F>,
 ) -> Result<Step<F>, RequestError> {
-    let changes = parse_changes(changes)
-        .map_err(|reason| RequestError::new(ErrorCode::BadArgument, reason))?;
+    let changes = parse_changes(changes).map_err(invalid_request)?;
     let lines = if changes.is_empty() {
         context.caller.policy()?.listing()
     } else {

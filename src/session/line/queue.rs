@@ -1,7 +1,7 @@
 //! The verbs of work queues.
 
 use crate::api::share::{Ack, Jobs, Receipt};
-use crate::api::{ErrorCode, RequestError};
+use crate::api::{RequestError, invalid_request};
 use crate::broker::Caller;
 use crate::broker::configs::Source as ConfigSource;
 use crate::fs::Fs;
@@ -53,8 +53,7 @@ pub(super) fn acknowledge<F: Fs>(
 ) -> Step<F> {
     let ticket = if context.client.in_transaction && ack == Ack::Accept {
         context.caller.fail_transaction("it contained an ACCEPT");
-        Err(RequestError::new(
-            ErrorCode::BadArgument,
+        Err(invalid_request(
             "ACCEPT cannot be part of a transaction, which is now aborted; send it after TXN COMMIT",
         ))
     } else {

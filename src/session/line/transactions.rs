@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::api::{ErrorCode, Request, RequestError, Response};
+use crate::api::{Request, RequestError, Response, invalid_request};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::line::TxnRequest;
@@ -22,8 +22,7 @@ pub(super) fn execute<F: Fs>(
     Ok(match request {
         TxnRequest::Begin { id, timeout_ms } => {
             let begun = if client.in_transaction {
-                Err(RequestError::new(
-                    ErrorCode::BadArgument,
+                Err(invalid_request(
                     "transactions do not nest; the open one is aborted, end it with TXN ABORT",
                 ))
             } else {
@@ -80,8 +79,7 @@ pub(super) fn intercept<F: Fs>(
             .inspect_err(|error| {
                 caller.fail_transaction(&format!("a COMMIT was refused: {error}"));
             }),
-        Request::Tail(_) | Request::Consume(_) => Err(RequestError::new(
-            ErrorCode::BadArgument,
+        Request::Tail(_) | Request::Consume(_) => Err(invalid_request(
             "TAIL and CONSUME are not possible in a transaction; use READ, or another connection",
         )),
         _ => return None,

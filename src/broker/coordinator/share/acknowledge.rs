@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
-use crate::api::{ErrorCode, RequestError, ShareFault};
+use crate::api::{RequestError, ShareFault, invalid_request};
 use crate::broker::Ticket;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::Groups;
@@ -84,8 +84,7 @@ impl<F: Fs> Coordinator<'_, F> {
 
 fn check_allowed(ack: Ack<'_>, config: &ShareConfig) -> Result<(), RequestError> {
     if matches!(ack, Ack::Renew { .. }) && !config.may_renew {
-        return Err(RequestError::new(
-            ErrorCode::BadArgument,
+        return Err(invalid_request(
             "locks cannot be renewed: the group has share.renew.acknowledge.enable=false",
         ));
     }

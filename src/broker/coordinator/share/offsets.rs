@@ -6,7 +6,7 @@ use std::rc::Rc;
 use crate::api::share::{DEAD_LETTER_TOPIC, PartitionId};
 use crate::api::{
     ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError, ShareFault,
-    Target, TimeSpec, counted, quoted,
+    Target, TimeSpec, counted, invalid_request, quoted,
 };
 use crate::auth::{Operation, Principal, Resource};
 use crate::broker::configs::OffsetReset;
@@ -80,13 +80,10 @@ impl<F: Fs> Coordinator<'_, F> {
         } else {
             return Ok(());
         };
-        Err(RequestError::new(
-            ErrorCode::BadArgument,
-            format!(
-                "group {} cannot read {topic}: {reason}",
-                quoted(group.as_bytes())
-            ),
-        ))
+        Err(invalid_request(format!(
+            "group {} cannot read {topic}: {reason}",
+            quoted(group.as_bytes())
+        )))
     }
 
     /// Whether the user who chose the group's dead-letter topic, if any did, has a permission now.
@@ -333,5 +330,5 @@ fn with_text_code(error: RequestError) -> RequestError {
     if error.code == ErrorCode::Storage {
         return error;
     }
-    RequestError::new(ErrorCode::BadArgument, error.message)
+    invalid_request(error.message)
 }
