@@ -10,6 +10,7 @@ use crate::api::{
 };
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
+use crate::broker::coordinator::offsets_topic::as_commit;
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::registry::check_own_name;
 use crate::broker::{Activity, Broker};
@@ -114,13 +115,8 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         self.check(Read, Group(group.as_bytes()))?;
         self.check(Read, Topic(target.topic))?;
-        self.authorize_txn(id)?.coordinator().stage_offset(
-            id,
-            group.as_bytes(),
-            target,
-            offset,
-            now,
-        )
+        let mut coordinator = self.authorize_txn(id)?.coordinator();
+        coordinator.stage_offset(id, group.as_bytes(), target, as_commit(offset), now)
     }
 
     pub(crate) fn end_txn(

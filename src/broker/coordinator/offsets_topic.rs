@@ -367,7 +367,7 @@ fn as_committed(commit: &Commit) -> CommittedOffset {
 }
 
 /// A client's offset as it is stored.
-pub(super) fn as_commit(committed: &CommittedOffset) -> Commit {
+pub(in crate::broker) fn as_commit(committed: &CommittedOffset) -> Commit {
     let metadata = &*committed.metadata;
     Commit {
         leader_epoch: Some(committed.epoch).filter(|epoch| *epoch >= 0),

@@ -6,13 +6,12 @@ mod flush;
 mod recovery;
 
 use super::Coordinator;
-use super::offsets_topic::as_commit;
 use crate::api::{
-    CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey, RequestError, Target,
-    TxnError, TxnProducer,
+    ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey, RequestError, Target, TxnError,
+    TxnProducer,
 };
 use crate::broker::errors;
-use crate::broker::groups::committed::offset_record::Place;
+use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::broker::transactions::{Transaction, generated_id};
 use crate::broker::write::state_log::StateLog;
 use crate::fs::Fs;
@@ -145,7 +144,7 @@ impl<F: Fs> Coordinator<'_, F> {
         id: &str,
         group: &[u8],
         target: Target<'_>,
-        offset: &CommittedOffset,
+        commit: Commit,
         now: Now,
     ) -> Result<(), RequestError> {
         if self.groups.as_share(group).is_some() {
@@ -155,7 +154,6 @@ impl<F: Fs> Coordinator<'_, F> {
         let (_, partition) = self.store.find_partition(target)?;
         let topic = &String::from_utf8_lossy(target.topic);
         let place = Place::new(group, topic, partition);
-        let commit = as_commit(offset);
         self.groups.committed.check(place, &commit)?;
         self.transactions.stage(id, place, commit, now)
     }
@@ -174,11 +172,6 @@ impl<F: Fs> Coordinator<'_, F> {
         let offset = self
             .store
             .resolve_isolated(Isolation::Committed, target, offset, now)?;
-        let offset = CommittedOffset {
-            offset,
-            epoch: -1,
-            metadata: "".into(),
-        };
-        self.stage_offset(&id, group, target, &offset, now)
+        self.stage_offset(&id, group, target, Commit::at(offset), now)
     }
 }
