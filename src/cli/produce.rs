@@ -9,12 +9,13 @@ use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use memchr::memmem;
 
 use crate::api::quoted;
+use crate::client::wire::lock;
 use crate::client::{Endpoint, Message, Producer, ProducerOptions};
 use crate::protocol::json_record::JsonRecord;
 use crate::protocol::line::offsets::other_unit;
@@ -384,10 +385,6 @@ fn common_fields<'a>(args: &'a Args, topic: &'a str, partition: Option<u32>) -> 
         };
     }
     message
-}
-
-fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The lines of stdin, as a clean text file would have them.

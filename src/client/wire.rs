@@ -5,7 +5,7 @@
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use memchr::memchr;
@@ -48,6 +48,11 @@ const LINE_BYTES_MAX: usize = 1 << 30;
 
 /// Later than any program waits, and still a time that a clock can name.
 const FAR: Duration = Duration::from_hours(24 * 365 * 100);
+
+/// Locks a mutex, even if a thread panicked while it held the lock.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The end of a wait that began then; `Duration::MAX` is for ever.
 pub(crate) fn after(start: Instant, wait: Duration) -> Instant {

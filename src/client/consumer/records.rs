@@ -208,19 +208,17 @@ impl Pool {
     /// Makes records of a chunk, and remembers it.
     pub(super) fn share(&mut self, topic: &Arc<str>, chunk: Chunk) -> Records {
         let chunk = Arc::new(chunk);
-        if self.chunks.len() < SPARES_MAX {
-            self.chunks.push(Arc::clone(&chunk));
-        }
+        self.give_back(Arc::clone(&chunk));
         Records {
             topic: Arc::clone(topic),
             chunk,
         }
     }
 
-    /// Takes back what was not filled.
-    pub(super) fn give_back(&mut self, chunk: Chunk) {
+    /// Keeps a chunk for reuse once nothing else refers to it.
+    pub(super) fn give_back(&mut self, chunk: Arc<Chunk>) {
         if self.chunks.len() < SPARES_MAX {
-            self.chunks.push(Arc::new(chunk));
+            self.chunks.push(chunk);
         }
     }
 }

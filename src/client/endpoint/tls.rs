@@ -2,13 +2,14 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use crate::addr::{Address, Stream as Socket};
+use crate::client::wire::lock;
 use crate::tls::{Pem, explain, provider};
 
 use super::{Endpoint, PemSource};
@@ -115,10 +116,6 @@ impl Tls {
         socket.write_all(&self.output)?;
         Ok(len)
     }
-}
-
-fn lock(shared: &Mutex<ClientConnection>) -> MutexGuard<'_, ClientConnection> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl PemSource {

@@ -1,6 +1,7 @@
 //! What became of records: one receipt for a batch, a handle for each record in it.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use crate::client::wire::lock;
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use super::super::Error;
@@ -70,18 +71,14 @@ impl Receipt {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Results> {
-        self.results.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// No record is added any more.
     pub(super) fn seal(&self, total: u32) {
-        self.lock().total = Some(total);
+        lock(&self.results).total = Some(total);
     }
 
     /// Takes down what became of the next records.
     pub(super) fn decide(&self, first: u32, count: u32, result: Result<Placed, Error>) {
-        let mut results = self.lock();
+        let mut results = lock(&self.results);
         results.decided += count;
         // Where a batch was sent again in parts, a later one may be decided before an earlier one.
         let at = results.pieces.partition_point(|piece| piece.first < first);
@@ -106,7 +103,7 @@ impl Receipt {
     /// Waits until all of its records are decided.
     pub(super) fn wait_all(&self) {
         let is_open = |results: &mut Results| results.total != Some(results.decided);
-        drop(self.news.wait_while(self.lock(), is_open));
+        drop(self.news.wait_while(lock(&self.results), is_open));
     }
 }
 
@@ -151,7 +148,7 @@ impl Delivery {
             return Some(result);
         }
         self.receipt.shared.hurry(&self.receipt);
-        let (news, results) = (&self.receipt.news, self.receipt.lock());
+        let (news, results) = (&self.receipt.news, lock(&self.receipt.results));
         drop(news.wait_timeout_while(results, timeout, |all| all.of(self.index).is_none()));
         self.peek()
     }
@@ -159,6 +156,6 @@ impl Delivery {
     /// The broker's answer, where it is there already.
     #[must_use]
     pub fn peek(&self) -> Option<Result<Placed, Error>> {
-        self.receipt.lock().of(self.index)
+        lock(&self.receipt.results).of(self.index)
     }
 }

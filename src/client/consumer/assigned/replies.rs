@@ -66,7 +66,7 @@ impl Assigned {
         let mut chunk = self.pool.take();
         Connection::reopen(&mut self.connection, &self.endpoint)?.body(len, chunk.buffer())?;
         if is_stale {
-            self.pool.give_back(chunk);
+            self.pool.give_back(chunk.into());
             return Ok(None);
         }
         let slot = &mut self.slots[at];
