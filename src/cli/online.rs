@@ -279,20 +279,14 @@ impl<'a> From<&'a str> for Cell<'a> {
     }
 }
 
-impl From<u32> for Cell<'_> {
-    fn from(number: u32) -> Self {
-        Self::Number(number.into())
-    }
-}
+/// The integers of rows. `Into<i128>` alone would overlap with the conversion of text.
+trait Number: Into<i128> {}
+impl Number for u32 {}
+impl Number for u64 {}
+impl Number for i64 {}
 
-impl From<u64> for Cell<'_> {
-    fn from(number: u64) -> Self {
-        Self::Number(number.into())
-    }
-}
-
-impl From<i64> for Cell<'_> {
-    fn from(number: i64) -> Self {
+impl<N: Number> From<N> for Cell<'_> {
+    fn from(number: N) -> Self {
         Self::Number(number.into())
     }
 }
