@@ -102,8 +102,7 @@ pub fn check<F: Fs>(
     pause: &dyn Fn(),
     sink: &mut dyn FnMut(&Finding) -> Result<(), Error>,
 ) -> Result<Totals, Error> {
-    let mut check = Check::new(fs, root, config_faults, pause, sink);
-    check.files()?;
+    let mut check = Check::files(fs, root, config_faults, pause, sink)?;
     check.partitions()?;
     Ok(check.totals)
 }
@@ -118,20 +117,20 @@ pub fn check_files<F: Fs>(
     config_faults: ConfigFaults<'_>,
     sink: &mut dyn FnMut(&Finding) -> Result<(), Error>,
 ) -> Result<u64, Error> {
-    let mut check = Check::new(fs, root, config_faults, &|| {}, sink);
-    check.files()?;
+    let check = Check::files(fs, root, config_faults, &|| {}, sink)?;
     Ok(check.totals.damaged)
 }
 
 impl<'c, F: Fs> Check<'c, F> {
-    fn new(
+    /// Begins a check with the files outside the partitions.
+    fn files(
         fs: &'c F,
         root: &'c Path,
         config_faults: ConfigFaults<'c>,
         pause: &'c dyn Fn(),
         sink: &'c mut dyn FnMut(&Finding) -> Result<(), Error>,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, Error> {
+        let mut check = Self {
             fs,
             root,
             config_faults,
@@ -141,18 +140,15 @@ impl<'c, F: Fs> Check<'c, F> {
             recovery_points: Offsets::new(),
             log_starts: Offsets::new(),
             topics: BTreeMap::new(),
+        };
+        check.properties()?;
+        check.security()?;
+        check.checkpoints()?;
+        check.topics()?;
+        for (topic, partition) in check.directories()? {
+            check.unserved(&topic, partition)?;
         }
-    }
-
-    fn files(&mut self) -> Result<(), Error> {
-        self.properties()?;
-        self.security()?;
-        self.checkpoints()?;
-        self.topics()?;
-        for (topic, partition) in self.directories()? {
-            self.unserved(&topic, partition)?;
-        }
-        Ok(())
+        Ok(check)
     }
 
     /// The entries of a directory; none if it is missing.
