@@ -70,16 +70,12 @@ pub(super) fn alter<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let mut users: BTreeMap<&str, Vec<Alteration<'_>>> = BTreeMap::new();
-    let deletions = request
-        .deletions
-        .iter()
-        .map(|one| (one.name, (one.mechanism, None)));
-    let upsertions = request
-        .upsertions
-        .iter()
-        .map(|one| (one.name, (one.mechanism, Some(one))));
-    for (user, alteration) in deletions.chain(upsertions) {
-        users.entry(user).or_default().push(alteration);
+    let mut add = |user, alteration| users.entry(user).or_default().push(alteration);
+    for one in &request.deletions {
+        add(one.name, (one.mechanism, None));
+    }
+    for one in &request.upsertions {
+        add(one.name, (one.mechanism, Some(one)));
     }
     let policy = context.caller.policy_to_alter();
     let mut entries: Vec<_> = users
