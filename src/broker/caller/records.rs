@@ -14,6 +14,8 @@ use crate::broker::{Broker, FetchOptions, ProduceOptions, SlotResults};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, StoredRecord};
 
+type LookupTrace = (Vec<IndexRow>, Option<(u64, u64)>);
+
 impl<F: Fs> Caller<'_, F> {
     /// Appends a run of records to one target, with one check for all of them. Creating the topic needs its own permission.
     #[inline]
@@ -203,26 +205,18 @@ impl<F: Fs> Caller<'_, F> {
             .index_rows(target, segment, max)
     }
 
-    pub(crate) fn index_probes(
+    /// The index entries that a lookup of `offset` visits in a segment, and the time index's entry for `timestamp`.
+    pub(crate) fn lookup_trace(
         &mut self,
         target: Target<'_>,
         segment: i64,
         offset: i64,
-    ) -> Result<Vec<IndexRow>, RequestError> {
-        self.authorize(Read, Topic(target.topic))?
-            .store
-            .index_probes(target, segment, offset)
-    }
-
-    pub(crate) fn time_row(
-        &mut self,
-        target: Target<'_>,
-        segment: i64,
-        timestamp: i64,
-    ) -> Result<Option<(u64, u64)>, RequestError> {
-        self.authorize(Read, Topic(target.topic))?
-            .store
-            .time_row(target, segment, timestamp)
+        timestamp: Option<i64>,
+    ) -> Result<LookupTrace, RequestError> {
+        let store = &mut self.authorize(Read, Topic(target.topic))?.store;
+        let probes = store.index_probes(target, segment, offset)?;
+        let time_row = timestamp.map(|time| store.time_row(target, segment, time));
+        Ok((probes, time_row.transpose()?.flatten()))
     }
 
     pub(crate) fn segment_after(

@@ -129,9 +129,7 @@ pub(super) fn lookup<F: Fs>(
     let Response::Explained { explanation, .. } = explained else {
         return Err(Fault::no_path("this lookup has no trace"));
     };
-    let probes = caller.index_probes(target, explanation.segment, asked)?;
-    let time_row = time.map(|time| caller.time_row(target, explanation.segment, time));
-    let time_row = time_row.transpose()?.flatten();
+    let (probes, time_row) = caller.lookup_trace(target, explanation.segment, asked, time)?;
     Ok(object(|answer| {
         answer.number("asked", asked);
         if let Some(time) = time {
