@@ -142,6 +142,7 @@ KNOWN = {
         Known(r"ListConfigResources\.ConfigResources\[(2|32) \w+\]: present / absent", earlier=CLUSTER_ACL),
         Known(r"ElectLeaders\S+: ELECTION_NOT_NEEDED / UNKNOWN_TOPIC_OR_PARTITION", earlier=CLUSTER_ACL),
         Known(r"OffsetForLeaderEpoch\S+: \w+ / TOPIC_AUTHORIZATION_FAILED", earlier=r"CreateAcls .*'kafka-cluster'[^,]* Operation=[29] PermissionType=3"),
+        Known(r"\S+ErrorCode: \w+ / TOPIC_AUTHORIZATION_FAILED", r"TopicId=<", r"CreateAcls .*ResourceType=2[^,]* Operation=8 PermissionType=2"),
     ],
     "Authorized operations": [
         Known(r"\S+TopicAuthorizedOperations: \d+ / \d+", earlier=r"CreateAcls .*'kafka-cluster'[^,]* Operation=[25] ", numbers=lambda kafka, ours: ours == kafka | 1 << 5),
