@@ -7,9 +7,10 @@ use std::time::Duration;
 use super::GroupState;
 
 /// The protocol that the members of a group use. Kinds do not mix, and all share one namespace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum GroupKind {
     /// No membership: clients only commit offsets, or the last CONSUME has ended.
+    #[default]
     Simple,
     /// CONSUME.
     Line,
@@ -42,7 +43,7 @@ impl GroupKind {
 }
 
 /// A group of any kind.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct GroupSummary<'a> {
     pub(crate) kind: GroupKind,
     /// In a consumer group, `Joining` means that no target assignment is computed yet, and `Assigning` that members are reconciling.

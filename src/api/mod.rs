@@ -77,7 +77,7 @@ pub struct Now {
 }
 
 /// A connection, as the broker knows it: an opaque number that is not used again while anything remembers it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
 
 /// A partition, as runs and verdicts name it: an opaque number that is valid until the end of the turn.

@@ -445,7 +445,7 @@ fn similar(name: &str, place: Scope) -> Option<&'static str> {
     (distance <= name.len() / 3).then_some(meant)
 }
 
-fn refuse(message: String) -> ApiError {
+pub(super) fn refuse(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidConfig, message)
 }
 

@@ -52,6 +52,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups
             .classic
             .sync(connection, membership, said, assignments, now.mono)
+            .transpose()
     }
 
     /// Answers to joins and syncs that are known now.

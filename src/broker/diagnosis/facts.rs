@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::api::share::{JobCounts, ShareProgress};
 use crate::api::{GroupKind, PartitionKey};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Facts<'a> {
     pub(super) group: &'a [u8],
     pub(super) kind: GroupKind,

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::causes::{Diagnosis, diagnose};
 use super::evidence::{Client, Evidence, RECENT, Refusal, is_within};
 use super::facts::{Facts, Fetch, Partition, Transaction, distance};
-use crate::api::share::REPLAY_GROUP_SUFFIX;
 use crate::api::{GroupKind, GroupState, Now, quoted};
 use crate::auth::{Named, Operation, Resource};
 use crate::broker::groups::committed::offset_record::Place;
@@ -70,27 +69,20 @@ impl<F: Fs> Broker<F> {
     ) -> Facts<'a> {
         let summary = self.groups.group_summary(group);
         let subscribed = self.subscriptions(group);
-        let name = str::from_utf8(group).unwrap_or_default();
-        let queue = name.strip_suffix(REPLAY_GROUP_SUFFIX);
         let mut facts = Facts {
             group,
             kind: summary.kind,
             members: summary.members,
-            replays: queue.filter(|queue| self.groups.configs.dead_letter_topic(queue).is_some()),
+            replays: self.groups.configs.replayed_queue(group),
             started: self.started().mono,
             is_rebalancing: matches!(summary.state, GroupState::Joining | GroupState::Assigning),
-            lag: 0,
-            partitions: Vec::new(),
             unserved: self
                 .groups
                 .shares
                 .has_unloaded(group)
                 .then_some("A topic of the queue"),
-            is_filtered: false,
-            is_throttled: false,
-            refusal: None,
-            transaction: None,
             jobs: self.groups.shares.job_counts(group),
+            ..Facts::default()
         };
         for topic in self.topics_of_group(group) {
             let is_subscribed = subscribed
@@ -107,11 +99,7 @@ impl<F: Fs> Broker<F> {
             if self.store.unserved.contains_key(topic) {
                 facts.unserved = Some(topic);
             }
-            let first = Place {
-                group,
-                topic,
-                partition: 0,
-            };
+            let first = Place::new(group, topic, 0);
             let numbers: Vec<u32> = if subscribed.is_some() || summary.kind == GroupKind::Share {
                 (0..).take(self.store.partition_keys(topic).len()).collect()
             } else {
@@ -145,7 +133,7 @@ impl<F: Fs> Broker<F> {
     ) -> Option<Partition<'a>> {
         work::charge(8 * work::ITEM);
         let (group, topic, number) = (place.group, place.topic, place.partition);
-        let key = *self.store.partition_keys(topic).get(number as usize)?;
+        let key = self.store.partition_key(topic, number)?;
         let log = &self.store.partitions.get(key)?.log;
         let mut committed = self.groups.committed.get(place).map(|commit| commit.offset);
         let progress = self.store.progress_in(key, committed);

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{ApiError, ErrorCode};
+use crate::api::ApiError;
+use crate::api::share::{DEAD_LETTER_TOPIC, REPLAY_GROUP_SUFFIX};
 use crate::auth::Peer;
 use crate::broker::configs::{
-    GroupDefaults, GroupOverrides, OffsetReset, Setting, set_group_config,
+    GroupDefaults, GroupOverrides, OffsetReset, Setting, refuse, set_group_config,
 };
 use crate::record::Isolation;
 
@@ -95,6 +95,13 @@ impl GroupConfigs {
         self.of(group).get(DEAD_LETTER_TOPIC).map(String::as_str)
     }
 
+    /// The queue whose replayed dead letters the group remembers. Such a group does not expire, because they can outlast it.
+    pub(in crate::broker) fn replayed_queue<'g>(&self, group: &'g [u8]) -> Option<&'g str> {
+        let name = str::from_utf8(group).ok()?;
+        let queue = name.strip_suffix(REPLAY_GROUP_SUFFIX)?;
+        self.dead_letter_topic(queue).map(|_| queue)
+    }
+
     pub(in crate::broker) fn dead_letter_setter(&self, group: &str) -> Option<Peer<'_>> {
         let mut lines = self.of(group).get(DEAD_LETTER_SETTER)?.splitn(2, '\n');
         let (user, host) = lines.next()?.rsplit_once('@')?;
@@ -130,7 +137,7 @@ impl GroupConfigs {
     ) -> Result<GroupOverrides, ApiError> {
         let mut overrides = self.of(group).clone();
         if overrides.is_empty() && self.overrides.len() >= GROUPS_MAX {
-            return Err(invalid(format!(
+            return Err(refuse(format!(
                 "{GROUPS_MAX} groups have configs already; delete those of unused groups"
             )));
         }
@@ -142,7 +149,7 @@ impl GroupConfigs {
                 [interval, timeout].map(|name| self.defaults.number(&overrides, name));
             // A default interval is shortened to fit.
             if overrides.contains_key(interval) && interval_ms >= timeout_ms {
-                return Err(invalid(format!(
+                return Err(refuse(format!(
                     "{interval}={interval_ms} must be less than {timeout}={timeout_ms}"
                 )));
             }
@@ -168,8 +175,4 @@ impl GroupConfigs {
             session_timeout,
         }
     }
-}
-
-fn invalid(message: String) -> ApiError {
-    ApiError::new(ErrorCode::InvalidConfig, message)
 }

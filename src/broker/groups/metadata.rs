@@ -113,16 +113,10 @@ impl Backlog {
 }
 
 /// The last records of groups `G` and their members `M` during a replay.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::broker) struct Replayed<G, M>(
     pub(in crate::broker) BTreeMap<String, (Option<G>, BTreeMap<String, M>)>,
 );
-
-impl<G, M> Default for Replayed<G, M> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
 
 impl<G: serde::de::DeserializeOwned, M: serde::de::DeserializeOwned> Replayed<G, M> {
     pub(in crate::broker) fn apply(

@@ -27,11 +27,9 @@ use std::time::Duration;
 
 use slab::Slab;
 
-use crate::api::share::REPLAY_GROUP_SUFFIX;
-use crate::api::{CommitAnswer, ConnectionId, ErrorCode, RequestError, counted, quoted};
+use crate::api::{CommitAnswer, ConnectionId, RequestError, counted, invalid_request, quoted};
 use committed::Committed;
 use committed::offset_record::{OffsetKey, Place};
-use configs::GroupConfigs;
 use line::rebalance::Underway;
 use ownership::Ownership;
 
@@ -72,7 +70,7 @@ impl Ticket {
 }
 
 /// A [`Subscription`]'s place in the table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct SubscriptionId(usize);
 
 /// A group that somebody consumed in.
@@ -84,7 +82,7 @@ struct Group {
 }
 
 /// A group's place in a topic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Subscription {
     pub(super) group: Rc<[u8]>,
     pub(super) topic: Rc<str>,
@@ -247,13 +245,10 @@ impl Groups {
             self.drop_unused();
         }
         if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
-            return Err(RequestError::new(
-                ErrorCode::BadArgument,
-                format!(
-                    "group {} in topic {topic} would exceed the limit of {SUBSCRIPTIONS_MAX} group-topic pairs",
-                    quoted(group)
-                ),
-            ));
+            return Err(invalid_request(format!(
+                "group {} in topic {topic} would exceed the limit of {SUBSCRIPTIONS_MAX} group-topic pairs",
+                quoted(group)
+            )));
         }
         let known = self.by_name.get_key_value(group);
         let name = known.map_or_else(|| group.into(), |(name, _)| Rc::clone(name));
@@ -261,9 +256,7 @@ impl Groups {
         let id = SubscriptionId(self.subscriptions.insert(Subscription {
             group: Rc::clone(&name),
             topic: Rc::clone(&topic),
-            members: Vec::new(),
-            ownership: Ownership::default(),
-            parts: Vec::new(),
+            ..Subscription::default()
         }));
         let group = self.by_name.entry(name).or_default();
         group.subscriptions.insert(topic, id);
@@ -432,7 +425,7 @@ impl Groups {
                 unused.extend(group.subscriptions.values().copied());
                 let committed_ms = self.committed.used_ms(name).unwrap_or(i64::MIN);
                 let used_ms = group.used_ms.max(committed_ms);
-                if age_ms(used_ms) >= retention_ms && !tracks_replays(&self.configs, name) {
+                if age_ms(used_ms) >= retention_ms && self.configs.replayed_queue(name).is_none() {
                     expired.insert(Rc::clone(name));
                 }
             }
@@ -452,8 +445,9 @@ impl Groups {
         for name in &expired {
             self.drop_subscriptions(name);
         }
-        let is_in_use =
-            |group: &[u8]| self.by_name.contains_key(group) || tracks_replays(&self.configs, group);
+        let is_in_use = |group: &[u8]| {
+            self.by_name.contains_key(group) || self.configs.replayed_queue(group).is_some()
+        };
         let committed = &mut self.committed;
         expired.extend(committed.expire(retention_ms, age_ms, is_in_use));
         expired
@@ -480,7 +474,7 @@ pub(super) fn check_name(group: &[u8]) -> Result<(), RequestError> {
         quoted(group),
         counted(group.len(), "byte")
     );
-    Err(RequestError::new(ErrorCode::BadArgument, message))
+    Err(invalid_request(message))
 }
 
 /// The names in a map from `first` on.
@@ -490,11 +484,4 @@ fn names_from<'a, N: Ord + ?Sized, V>(
 ) -> impl Iterator<Item = &'a N> + use<'a, N, V> {
     let entries = map.range::<N, _>((Bound::Included(first), Bound::Unbounded));
     entries.map(|(name, _)| &**name)
-}
-
-/// Whether the group remembers which dead letters of a queue were replayed. It does not expire, because they can outlast it.
-fn tracks_replays(configs: &GroupConfigs, group: &[u8]) -> bool {
-    let group = str::from_utf8(group).unwrap_or_default();
-    let queue = group.strip_suffix(REPLAY_GROUP_SUFFIX);
-    queue.is_some_and(|queue| configs.dead_letter_topic(queue).is_some())
 }

@@ -30,9 +30,17 @@ pub(in crate::broker) trait GroupView<'a> {
     fn empty_since(&self) -> Option<Duration>;
 }
 
+/// The view of a group of any kind.
+pub(in crate::broker) type AnyView<'a> = Box<dyn GroupView<'a> + 'a>;
+
 /// How a Kafka client appears as the owner of a partition.
 pub(super) fn owner_name(client: &str, host: &str) -> String {
     format!("{}@{host}", crate::api::quoted(client.as_bytes()))
+}
+
+/// The host in the name of a text connection, which is `host:port`.
+pub(super) fn host_of(name: &str) -> &str {
+    name.rsplit_once(':').map_or(name, |(host, _)| host)
 }
 
 impl Groups {
@@ -49,10 +57,7 @@ impl Groups {
     }
 
     /// The membership of a group; `None` if it has only offsets, or does not exist.
-    pub(in crate::broker) fn group_view<'a>(
-        &'a self,
-        group: &[u8],
-    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+    pub(in crate::broker) fn group_view(&self, group: &[u8]) -> Option<AnyView<'_>> {
         self.share_view(group)
             .or_else(|| self.view(group))
             .or_else(|| {
@@ -169,9 +174,7 @@ impl Groups {
         GroupSummary {
             kind: GroupKind::Simple,
             state,
-            protocol_type: "",
-            assignor: "",
-            members: 0,
+            ..GroupSummary::default()
         }
     }
 

@@ -16,7 +16,7 @@ use crate::api::{
     GroupState, GroupSummary, JoinRefusal, Joined, JoinedMember, MemberAnswer, Membership,
 };
 use crate::broker::groups::events;
-use crate::broker::groups::view::{GroupView, owner_name};
+use crate::broker::groups::view::{AnyView, GroupView, owner_name};
 use crate::storage::data_dir::TopicUuid;
 
 /// Answers to parked requests.
@@ -133,17 +133,12 @@ impl Group {
 
     /// Takes a member out; a request of its that is parked is answered.
     pub(super) fn remove(&mut self, id: &str, reason: &str) {
-        let Some(member) = self.members.take(id) else {
+        let Some(mut member) = self.members.take(id) else {
             return;
         };
         self.events
             .left(self.name.as_bytes(), id, &member.host, reason);
-        refuse(
-            id,
-            member.parked,
-            GroupFault::UnknownMember,
-            &mut self.answers,
-        );
+        member.refuse(id, GroupFault::UnknownMember, &mut self.answers);
     }
 
     /// Nobody waits for the answer to a parked request any more. A member that was
@@ -184,12 +179,7 @@ impl Group {
                 member.assignment = Rc::from([]);
             }
             if let Some(Parked::Sync(_)) = member.parked {
-                refuse(
-                    id,
-                    member.parked.take(),
-                    GroupFault::Rebalancing,
-                    &mut self.answers,
-                );
+                member.refuse(id, GroupFault::Rebalancing, &mut self.answers);
                 member.renew(mono);
             }
         });
@@ -370,28 +360,27 @@ impl Group {
     }
 }
 
-/// Answers a parked request with a refusal.
-pub(super) fn refuse(id: &str, parked: Option<Parked>, fault: GroupFault, answers: &mut Answers) {
-    match parked {
-        Some(Parked::Join(connection)) => {
-            let refusal = JoinRefusal {
-                fault,
-                member: id.into(),
-            };
-            answers.push((connection, MemberAnswer::Joined(Err(refusal))));
+impl Member {
+    /// Answers its parked request, if it has one, with a refusal.
+    pub(super) fn refuse(&mut self, id: &str, fault: GroupFault, answers: &mut Answers) {
+        match self.parked.take() {
+            Some(Parked::Join(connection)) => {
+                let refusal = JoinRefusal {
+                    fault,
+                    member: id.into(),
+                };
+                answers.push((connection, MemberAnswer::Joined(Err(refusal))));
+            }
+            Some(Parked::Sync(connection)) => {
+                answers.push((connection, MemberAnswer::Synced(Err(fault))));
+            }
+            None => {}
         }
-        Some(Parked::Sync(connection)) => {
-            answers.push((connection, MemberAnswer::Synced(Err(fault))));
-        }
-        None => {}
     }
 }
 
 impl Classic {
-    pub(in crate::broker) fn view<'a>(
-        &'a self,
-        group: &str,
-    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+    pub(in crate::broker) fn view(&self, group: &str) -> Option<AnyView<'_>> {
         Some(Box::new(self.groups.get(group)?))
     }
 }

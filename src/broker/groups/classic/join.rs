@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::consumer_protocol::for_each_assigned;
-use super::group::{Group, refuse};
+use super::group::Group;
 use super::members::{Member, Parked, join_bytes};
 use super::{Classic, MEMBERS_MAX, SESSION_MAX, SESSION_MIN};
 use crate::api::{
@@ -94,8 +94,8 @@ impl Classic {
         if current.is_none() {
             group.members.update(&id, |member| {
                 // A client that lost its connection may ask again before the first one is seen to be gone.
-                let earlier = member.parked.replace(Parked::Join(connection));
-                refuse(&id, earlier, GroupFault::UnknownMember, &mut group.answers);
+                member.refuse(&id, GroupFault::UnknownMember, &mut group.answers);
+                member.parked = Some(Parked::Join(connection));
             });
             self.parked.insert(connection, (Rc::clone(&group.name), id));
             group.complete_joining(false, mono);
@@ -120,37 +120,31 @@ impl Classic {
         (kind, protocol): (Option<&str>, Option<&str>),
         assignments: &[(&str, &[u8])],
         mono: Duration,
-    ) -> Option<Result<Rc<[u8]>, GroupFault>> {
-        if let Err(fault) = self.check_sync_room(membership.group, assignments) {
-            return Some(Err(fault));
-        }
-        let Some(group) = self.groups.get_mut(membership.group) else {
-            return Some(Err(GroupFault::UnknownMember));
-        };
-        let id = match group.renew(membership, mono) {
-            Ok(id) => id,
-            Err(fault) => return Some(Err(fault)),
-        };
+    ) -> Result<Option<Rc<[u8]>>, GroupFault> {
+        self.check_sync_room(membership.group, assignments)?;
+        let group = self.groups.get_mut(membership.group);
+        let group = group.ok_or(GroupFault::UnknownMember)?;
+        let id = group.renew(membership, mono)?;
         let is_other = |said: Option<&str>, known: &str| said.is_some_and(|said| said != known);
         if is_other(kind, &group.kind) || is_other(protocol, &group.protocol) {
-            return Some(Err(GroupFault::InconsistentProtocol));
+            return Err(GroupFault::InconsistentProtocol);
         }
         match group.state {
-            GroupState::Joining => return Some(Err(GroupFault::Rebalancing)),
-            GroupState::Empty | GroupState::Dead => return Some(Err(GroupFault::UnknownMember)),
+            GroupState::Joining => return Err(GroupFault::Rebalancing),
+            GroupState::Empty | GroupState::Dead => return Err(GroupFault::UnknownMember),
             GroupState::Stable => {
                 let assignment = group.members.update(&id, |member| {
                     member.has_synced = true;
                     Rc::clone(&member.assignment)
                 });
-                return Some(assignment.ok_or(GroupFault::UnknownMember));
+                return assignment.map(Some).ok_or(GroupFault::UnknownMember);
             }
             GroupState::Assigning => {}
         }
         group.members.update(&id, |member| {
             member.has_synced = true;
-            let earlier = member.parked.replace(Parked::Sync(connection));
-            refuse(&id, earlier, GroupFault::Rebalancing, &mut group.answers);
+            member.refuse(&id, GroupFault::Rebalancing, &mut group.answers);
+            member.parked = Some(Parked::Sync(connection));
         });
         self.parked.insert(connection, (Rc::clone(&group.name), id));
         if *group.leader == *membership.member {
@@ -171,7 +165,7 @@ impl Classic {
             group.index_owners();
         }
         self.schedule(membership.group);
-        None
+        Ok(None)
     }
 
     fn check_join_room(&self, join: &Join<'_>) -> Result<(), GroupFault> {
@@ -279,12 +273,7 @@ impl Group {
         mono: Duration,
     ) -> Option<Joined> {
         let mut member = self.members.take(before)?;
-        refuse(
-            before,
-            member.parked.take(),
-            GroupFault::Fenced,
-            &mut self.answers,
-        );
+        member.refuse(before, GroupFault::Fenced, &mut self.answers);
         let names = member.protocols.iter().map(|(name, _)| &**name);
         let votes_as_before = names.eq(join.protocols.iter().map(|(name, _)| *name));
         self.rename_owner(&member.assignment, before, id);

@@ -170,7 +170,7 @@ impl Classic {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker) struct MemberRecord {
     pub(super) instance: Option<String>,
     pub(super) client: String,

@@ -86,7 +86,8 @@ impl Rig {
         let to = ConnectionId(connection);
         let answer = self
             .classic
-            .sync(to, &membership, (None, None), shares, self.now);
+            .sync(to, &membership, (None, None), shares, self.now)
+            .transpose();
         assert_eq!(answer, None);
     }
 
@@ -242,7 +243,8 @@ fn an_instance_that_comes_back_keeps_its_share_and_disturbs_nobody() {
     let shares: [(&str, &[u8]); 1] = [(&first.member, b"all")];
     let synced = rig
         .classic
-        .sync(ConnectionId(1), &named, (None, None), &shares, rig.now);
+        .sync(ConnectionId(1), &named, (None, None), &shares, rig.now)
+        .transpose();
     assert_eq!(synced, None);
     rig.answers();
 
@@ -255,7 +257,8 @@ fn an_instance_that_comes_back_keeps_its_share_and_disturbs_nobody() {
     };
     let share = rig
         .classic
-        .sync(ConnectionId(2), &now, (None, None), &[], rig.now);
+        .sync(ConnectionId(2), &now, (None, None), &[], rig.now)
+        .transpose();
     assert_eq!(share, Some(Ok((*b"all").into())));
     assert_eq!(
         rig.classic.heartbeat(&named, rig.now),
@@ -507,7 +510,8 @@ fn act(rig: &mut Rig, connection: u64, action: u8, pick: usize) {
         5 | 6 => {
             let to = ConnectionId(connection);
             rig.classic
-                .sync(to, &sender, (None, None), &[(id, b"all")], rig.now);
+                .sync(to, &sender, (None, None), &[(id, b"all")], rig.now)
+                .transpose();
         }
         7 => drop(rig.classic.heartbeat(&sender, rig.now)),
         8 => drop(rig.classic.leave("g", &[(id, None)], rig.now)),
@@ -582,7 +586,10 @@ fn a_follower_that_only_sends_heartbeats_is_removed_at_the_rebalance_timeout() {
         rig.sync(1, leader, &[]);
         if has_synced {
             let (to, sender) = (ConnectionId(2), membership(follower));
-            let synced = rig.classic.sync(to, &sender, (None, None), &[], rig.now);
+            let synced = rig
+                .classic
+                .sync(to, &sender, (None, None), &[], rig.now)
+                .transpose();
             assert!(matches!(synced, Some(Ok(_))));
         }
         for _ in 0..12 {

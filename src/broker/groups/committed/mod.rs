@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use super::names_from;
 use super::topic_index::TopicIndex;
-use crate::api::{ErrorCode, RequestError, counted, quoted};
+use crate::api::{RequestError, counted, invalid_request, quoted};
 use forgotten::Forgotten;
 use offset_record::{Commit, OffsetKey, Place};
 
@@ -171,7 +171,7 @@ impl Committed {
     ) -> Result<(), RequestError> {
         let metadata = commit.metadata_bytes();
         if metadata > METADATA_BYTES_MAX {
-            return Err(refusal(format!(
+            return Err(invalid_request(format!(
                 "the metadata of a committed offset has {}; at most {METADATA_BYTES_MAX} are kept",
                 counted(metadata, "byte")
             )));
@@ -179,7 +179,7 @@ impl Committed {
         if self.metadata_bytes + metadata > METADATA_TOTAL_MAX
             && metadata > self.get(place).map_or(0, Commit::metadata_bytes)
         {
-            return Err(refusal(format!(
+            return Err(invalid_request(format!(
                 "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
             )));
         }
@@ -315,7 +315,7 @@ impl Committed {
         let offsets = self.groups.get(place.group);
         let partitions = offsets.and_then(|offsets| offsets.topics.get(place.topic));
         if partitions.is_none() && self.pairs >= PAIRS_MAX {
-            return Err(refusal(format!(
+            return Err(invalid_request(format!(
                 "group {} in topic {} would exceed the limit of {PAIRS_MAX} group-topic pairs; delete unused groups",
                 quoted(place.group),
                 place.topic
@@ -323,7 +323,7 @@ impl Committed {
         }
         let is_new = partitions.is_none_or(|entries| !entries.contains_key(&place.partition));
         if is_new && self.entries >= COMMITS_MAX {
-            return Err(refusal(format!(
+            return Err(invalid_request(format!(
                 "there are {COMMITS_MAX} committed offsets already, which is the limit; delete unused groups"
             )));
         }
@@ -531,10 +531,6 @@ impl Committed {
         }
         expired
     }
-}
-
-fn refusal(words: String) -> RequestError {
-    RequestError::new(ErrorCode::BadArgument, words)
 }
 
 /// A partition's offset; one of the two is there.

@@ -12,7 +12,7 @@ use crate::api::{
 use crate::broker::groups::classic::consumer_protocol::CONSUMER;
 use crate::broker::groups::events;
 use crate::broker::groups::ownership::{Assignor, Ownership, Topics};
-use crate::broker::groups::view::{GroupView, owner_name};
+use crate::broker::groups::view::{AnyView, GroupView, owner_name};
 use crate::storage::data_dir::TopicUuid;
 
 /// Orders the members by joining. The successor of a static member inherits it.
@@ -36,6 +36,13 @@ pub(super) struct Member {
     /// Whether its current assignment was sent.
     pub(super) is_notified: bool,
     pub(super) is_stored: bool,
+}
+
+impl Member {
+    fn note_left(&self, group: &str, reason: &str, shared: &mut Shared) {
+        let (id, host) = (&self.id, &self.profile.host);
+        shared.events.left(group.as_bytes(), id, host, reason);
+    }
 }
 
 /// Sums over the members' profiles, so that a heartbeat need not visit all members.
@@ -228,12 +235,7 @@ impl Group {
         let Some(member) = self.take(key, shared) else {
             return;
         };
-        shared.events.left(
-            self.name.as_bytes(),
-            &member.id,
-            &member.profile.host,
-            reason,
-        );
+        member.note_left(&self.name, reason, shared);
         self.ownership.leave(key);
         self.raise_epoch("a member left");
         if self.members.is_empty() {
@@ -253,12 +255,8 @@ impl Group {
     pub(super) fn suspend(&mut self, key: MemberKey, shared: &mut Shared) {
         self.confirm_revocation(key, Some(&PartitionSet::new()));
         if let Some(member) = self.members.get_mut(&key) {
-            shared.events.left(
-                self.name.as_bytes(),
-                &member.id,
-                &member.profile.host,
-                "it is static, and keeps its partitions for the session timeout",
-            );
+            let reason = "it is static, and keeps its partitions for the session timeout";
+            member.note_left(&self.name, reason, shared);
             member.epoch = Heartbeat::LEAVE_STATIC;
             member.is_stored = false;
         }
@@ -319,10 +317,7 @@ fn instance_in_use(request: &Heartbeat<'_>) -> String {
 }
 
 impl HeartbeatGroups {
-    pub(in crate::broker) fn view<'a>(
-        &'a self,
-        group: &str,
-    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+    pub(in crate::broker) fn view(&self, group: &str) -> Option<AnyView<'_>> {
         Some(Box::new(self.groups.get(group)?))
     }
 

@@ -19,7 +19,7 @@ use crate::broker::groups::metadata::Replayed;
 use crate::broker::registry::Topics;
 use crate::storage::data_dir::TopicUuid;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker) struct GroupRecord {
     epoch: i32,
 }
@@ -27,7 +27,7 @@ pub(in crate::broker) struct GroupRecord {
 /// By topic id in base64: partitions, each with the epoch in which the member got it.
 type Held = BTreeMap<String, Vec<(u32, i32)>>;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::broker) struct MemberRecord {
     order: MemberKey,
     epoch: i32,

@@ -7,11 +7,12 @@ use std::time::Duration;
 use super::rebalance::Sent;
 use super::unacked::{RunCount, Unacked};
 use crate::api::{AckMode, Consume, PartitionKey, RequestError, StartAt};
+use crate::broker::groups::view::host_of;
 use crate::broker::groups::{ConsumeId, SubscriptionId};
 use crate::record::{Isolation, Records};
 
 /// A partition that a member has.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::broker) struct Held {
     pub(in crate::broker) number: u32,
     pub(in crate::broker) key: PartitionKey,
@@ -68,7 +69,7 @@ pub(in crate::broker) struct Next {
 }
 
 /// A consumer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::broker) struct Member {
     pub(in crate::broker) id: ConsumeId,
     pub(in crate::broker) subscription: SubscriptionId,
@@ -115,20 +116,11 @@ impl Member {
             name,
             ack: consume.ack,
             from: consume.from,
-            isolation: Isolation::Committed,
             max_inflight: consume.max_inflight,
             ack_wait: consume.ack_wait,
-            held: Vec::new(),
-            parted: BTreeMap::new(),
-            turn: 0,
-            inflight: 0,
             runs,
-            is_held_back: false,
             is_untold: true,
-            is_told_full: false,
-            idle_since: None,
-            parted_idle_since: None,
-            failure: None,
+            ..Self::default()
         }
     }
 
@@ -143,12 +135,8 @@ impl Member {
             None => Held {
                 number,
                 key,
-                position: None,
-                acked: 0,
-                is_contested: false,
                 unacked: Unacked::new(&self.runs),
-                idle_before: None,
-                is_failed: false,
+                ..Held::default()
             },
         };
         self.inflight += held.unacked.len();
@@ -208,9 +196,7 @@ impl Member {
 
     /// Its address without the port.
     pub(super) fn host(&self) -> &str {
-        self.name
-            .rsplit_once(':')
-            .map_or(&self.name, |(host, _)| host)
+        host_of(&self.name)
     }
 
     /// Acknowledges what was skipped in the partition at that place, unless records before it await an ACK. Returns whether it did.

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use crate::api::{
-    AckMode, ConnectionId, Consume, ErrorCode, PartitionKey, RequestError, StartAt, counted,
+    AckMode, ConnectionId, Consume, PartitionKey, RequestError, StartAt, counted, invalid_request,
 };
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
@@ -41,8 +41,7 @@ impl Groups {
             "{topic} with {} would exceed the limit of {PARTS_MAX} for all groups of CONSUME",
             counted(partitions, "partition")
         );
-        Err(RequestError::new(ErrorCode::BadArgument, message)
-            .with_advice("; FORGET unused groups"))
+        Err(invalid_request(message).with_advice("; FORGET unused groups"))
     }
 
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.
@@ -113,9 +112,8 @@ impl Groups {
             }
         }
         let released = subscription.ownership.leave((member.id, connection));
-        let wall_ms = self.wall_ms;
         if let Some(group) = self.by_name.get_mut(&subscription.group) {
-            group.used_ms = group.used_ms.max(wall_ms);
+            group.used_ms = group.used_ms.max(self.wall_ms);
         }
         for ((), number) in released {
             self.hand_over(id, number, turn);
@@ -394,7 +392,7 @@ impl Groups {
 }
 
 /// One CONSUME. A connection may begin another one after it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConsumeId(pub(in crate::broker::groups) u64);
 
 /// How far a partition was sent.

@@ -6,16 +6,13 @@ use std::time::Duration;
 
 use crate::api::{DescribedMember, GroupKind, GroupMember, GroupState, GroupSummary};
 use crate::broker::groups::classic::consumer_protocol::{CONSUMER, encode};
-use crate::broker::groups::view::GroupView;
+use crate::broker::groups::view::{AnyView, GroupView};
 use crate::broker::groups::{Groups, Member};
 use crate::storage::data_dir::TopicUuid;
 
 impl Groups {
     /// The group, if connections CONSUME in it.
-    pub(in crate::broker) fn view<'a>(
-        &'a self,
-        group: &[u8],
-    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+    pub(in crate::broker) fn view(&self, group: &[u8]) -> Option<AnyView<'_>> {
         let (name, _) = self
             .by_name
             .get_key_value(group)

@@ -31,24 +31,13 @@ pub(super) struct Stake<T> {
 }
 
 /// The ownership of partitions of topics `T` among members `M`, which sort in the order of joining.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Ownership<M, T> {
     members: BTreeMap<M, Stake<T>>,
     subscriptions: Subscriptions<M, T>,
     targets: BTreeMap<(T, u32), M>,
     /// No list is empty.
     holders: BTreeMap<(T, u32), Vec<M>>,
-}
-
-impl<M, T> Default for Ownership<M, T> {
-    fn default() -> Self {
-        Self {
-            members: BTreeMap::new(),
-            subscriptions: Subscriptions::default(),
-            targets: BTreeMap::new(),
-            holders: BTreeMap::new(),
-        }
-    }
 }
 
 impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {

@@ -6,21 +6,11 @@ use std::rc::Rc;
 /// Topics with their partition counts.
 pub(in crate::broker::groups) type Topics<T> = Rc<BTreeMap<T, u32>>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Subscriptions<M, T> {
     ids: BTreeMap<Topics<T>, u64>,
     by_id: BTreeMap<u64, (Topics<T>, BTreeSet<M>)>,
     of_member: BTreeMap<M, u64>,
-}
-
-impl<M, T> Default for Subscriptions<M, T> {
-    fn default() -> Self {
-        Self {
-            ids: BTreeMap::new(),
-            by_id: BTreeMap::new(),
-            of_member: BTreeMap::new(),
-        }
-    }
 }
 
 impl<M: Copy + Ord, T: Ord> Subscriptions<M, T> {

@@ -17,12 +17,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::topic_index::TopicIndex;
-use super::view::GroupView;
+use super::view::{AnyView, GroupView, host_of};
 use super::{Groups, names_from};
 use crate::api::share::{JobCounts, ShareCounters, ShareProgress};
 use crate::api::{
-    ConnectionId, ErrorCode, GroupKind, GroupMember, GroupState, GroupSummary, PartitionKey,
-    RequestError, quoted,
+    ConnectionId, GroupKind, GroupMember, GroupState, GroupSummary, PartitionKey, RequestError,
+    invalid_request, quoted,
 };
 use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
@@ -142,20 +142,21 @@ impl Shares {
         }
     }
 
+    fn named(&self, group: &[u8]) -> Option<&ShareGroup> {
+        self.groups.get(str::from_utf8(group).ok()?)
+    }
+
     /// Whether the group has stored partitions whose topic could not be opened.
     pub(in crate::broker) fn has_unloaded(&self, group: &[u8]) -> bool {
-        let group = str::from_utf8(group)
-            .ok()
-            .and_then(|name| self.groups.get(name));
-        group.is_some_and(|group| !group.unloaded.is_empty())
+        self.named(group)
+            .is_some_and(|group| !group.unloaded.is_empty())
     }
 
     /// The counts since [`Self::reset_job_counts`].
     pub(in crate::broker) fn job_counts(&self, group: &[u8]) -> JobCounts {
-        let group = str::from_utf8(group)
-            .ok()
-            .and_then(|name| self.groups.get(name));
-        group.map(|group| group.jobs).unwrap_or_default()
+        self.named(group)
+            .map(|group| group.jobs)
+            .unwrap_or_default()
     }
 
     pub(in crate::broker) fn reset_job_counts(&mut self, group: &[u8]) {
@@ -234,7 +235,7 @@ impl Shares {
                     new.topic,
                     PARTITIONS_BYTES_MAX >> 20
                 );
-                return Err(RequestError::new(ErrorCode::BadArgument, message));
+                return Err(invalid_request(message));
             }
         }
         Ok(())
@@ -420,7 +421,7 @@ impl Shares {
 struct ShareView<'a> {
     groups: &'a Groups,
     name: String,
-    kafka: Option<Box<dyn GroupView<'a> + 'a>>,
+    kafka: Option<AnyView<'a>>,
     /// Each with its topic.
     connections: BTreeMap<ConnectionId, &'a str>,
 }
@@ -433,10 +434,7 @@ impl Groups {
             .then_some(name)
     }
 
-    pub(in crate::broker) fn share_view<'a>(
-        &'a self,
-        group: &[u8],
-    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+    pub(in crate::broker) fn share_view(&self, group: &[u8]) -> Option<AnyView<'_>> {
         let (name, shares) = (self.as_share(group)?, &self.shares);
         let mut connections = BTreeMap::new();
         if let Some(group) = shares.groups.get(name) {
@@ -481,10 +479,7 @@ impl<'a> GroupView<'a> for ShareView<'a> {
             GroupMember {
                 name: name.to_owned(),
                 client: None,
-                host: name
-                    .rsplit_once(':')
-                    .map_or(name, |(host, _)| host)
-                    .to_owned(),
+                host: host_of(name).to_owned(),
                 partitions: numbers.map(|&number| (Rc::clone(&topic), number)).collect(),
             }
         });
