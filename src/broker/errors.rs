@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
-use crate::api::{ErrorCode, RequestError, counted, quoted};
+use crate::api::{ErrorCode, RequestError, counted, invalid_request, quoted};
 use crate::broker::is_internal;
 use crate::format::Layout;
 use crate::format::Reason;
@@ -115,14 +115,11 @@ pub(super) fn of_system(error: &Error) -> RequestError {
         let words = format!("{error}; nothing was stored. {MAKE_WRITABLE}");
         return RequestError::new(ErrorCode::ReadOnly, words);
     }
+    let mut code = ErrorCode::Storage;
     let remedy = match error {
         _ if error.is_disk_full() => {
-            return RequestError::new(
-                ErrorCode::DiskFull,
-                format!(
-                    "{error}; nothing was changed: make room (deleting a topic or trimming whole segments needs none) and send it again"
-                ),
-            );
+            code = ErrorCode::DiskFull;
+            "nothing was changed: make room (deleting a topic or trimming whole segments needs none) and send it again"
         }
         _ if error.is_out_of_descriptors() => "raise the limit of open files (ulimit -n)",
         Error::Io { source, .. } if source.kind() == io::ErrorKind::FileTooLarge => {
@@ -130,7 +127,7 @@ pub(super) fn of_system(error: &Error) -> RequestError {
         }
         _ => "check the disk and the broker's log",
     };
-    RequestError::new(ErrorCode::Storage, format!("{error}; {remedy}"))
+    RequestError::new(code, format!("{error}; {remedy}"))
 }
 
 /// What a peer is told after a failed fsync. A full disk passes, other reasons are final.
@@ -232,10 +229,9 @@ pub(super) fn mixed_batch(topic: &str, one: u32, other: u32) -> RequestError {
 
 /// A batch came encoded for a topic of several partitions, and only its producer knows the keys.
 pub(super) fn no_partition(topic: &str) -> RequestError {
-    RequestError::new(
-        ErrorCode::BadArgument,
-        format!("a record batch needs a partition: BATCH {topic}/<partition>"),
-    )
+    invalid_request(format!(
+        "a record batch needs a partition: BATCH {topic}/<partition>"
+    ))
 }
 
 /// A batch came encoded for a topic that stores its records one by one, and so has no place for what is named.

@@ -1,7 +1,7 @@
 //! Changing a topic: ALTER, PARTITIONS, TRIM.
 
 use super::lifecycle::topic_file;
-use crate::api::{ConnectionId, ErrorCode, Now, RequestError, Response, Target, counted};
+use crate::api::{ConnectionId, Now, RequestError, Response, Target, counted, invalid_request};
 use crate::broker::configs::{Defaults, InForce, Level, Overrides};
 use crate::broker::partition::{Before, Partition};
 use crate::broker::read::tail::Position;
@@ -153,14 +153,11 @@ impl<F: Fs> Store<F> {
         let from = topic.partition_count();
         let name = topic.name.to_string();
         if count <= from {
-            return Err(RequestError::new(
-                ErrorCode::BadArgument,
-                format!(
-                    "{name} has {} already, and cannot have {count}: the count can only increase; use {} or more",
-                    counted(from, "partition"),
-                    from + 1
-                ),
-            ));
+            return Err(invalid_request(format!(
+                "{name} has {} already, and cannot have {count}: the count can only increase; use {} or more",
+                counted(from, "partition"),
+                from + 1
+            )));
         }
         self.check_limits(&name, count, from)?;
         let overrides = topic.overrides.clone();

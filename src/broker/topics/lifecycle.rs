@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::api::{
     ConnectionId, ErrorCode, Now, PartitionKey, Payload, RequestError, Verdict, counted,
+    invalid_request,
 };
 use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::store::Store;
@@ -106,12 +107,11 @@ impl<F: Fs> Store<F> {
         partitions: u32,
         had: u32,
     ) -> Result<(), RequestError> {
-        let refuse = |words: String| Err(RequestError::new(ErrorCode::BadArgument, words));
         if !(1..=PARTITIONS_MAX).contains(&partitions) {
-            return refuse(format!(
+            return Err(invalid_request(format!(
                 "{name} cannot have {}; 1 to {PARTITIONS_MAX} are possible",
                 counted(partitions, "partition")
-            ));
+            )));
         }
         if is_internal(name) {
             // What the broker needs for itself does not depend on how many topics others have.
@@ -119,18 +119,18 @@ impl<F: Fs> Store<F> {
         }
         let max_topics = self.settings.max_topics;
         if had == 0 && self.topics.len() >= usize::try_from(max_topics).unwrap_or(usize::MAX) {
-            return refuse(format!(
+            return Err(invalid_request(format!(
                 "{name} would exceed --max-topics={max_topics}; delete a topic or raise the limit"
-            ));
+            )));
         }
         let more = partitions.saturating_sub(had);
         let max_partitions = self.settings.max_partitions;
         let being_made: u32 = self.making.iter().map(Making::more).sum();
         let left = max_partitions.saturating_sub(self.partitions.len() + being_made);
         if more > left {
-            return refuse(format!(
+            return Err(invalid_request(format!(
                 "{name} with partitions={partitions} would exceed the limit: --max-partitions is {max_partitions}, {left} are left"
-            ));
+            )));
         }
         Ok(())
     }

@@ -88,18 +88,13 @@ impl<F: Fs> Store<F> {
     }
 
     fn topic_info(&self, topic: &Topic) -> TopicInfo {
-        let mut info = TopicInfo {
+        let logs = || self.partitions_of(topic).map(|partition| &partition.log);
+        TopicInfo {
             name: topic.name.to_string(),
             partitions: topic.partition_count(),
-            records: 0,
-            bytes: 0,
-        };
-        for partition in self.partitions_of(topic) {
-            let log = &partition.log;
-            info.records += log.record_count();
-            info.bytes += log.bytes();
+            records: logs().map(Log::record_count).sum(),
+            bytes: logs().map(Log::bytes).sum(),
         }
-        info
     }
 
     fn partitions_of<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = &'a Partition<F>> {
