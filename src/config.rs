@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use crate::api::units::{DURATIONS, SIZES};
+use crate::api::word::digits;
 use crate::broker::Settings;
 use crate::broker::configs::Overrides;
 use crate::storage::FsyncPolicy;
@@ -156,12 +157,8 @@ impl Limit {
     /// # Errors
     /// Words that name the range, where it is not a plain number in it.
     pub fn parse(&self, text: &str) -> Result<u64, String> {
-        let value = if self.is_bytes {
-            plain_number(text).or_else(|| SIZES.parse(text))
-        } else {
-            plain_number(text)
-        };
-        value
+        digits(text.as_bytes())
+            .or_else(|| SIZES.parse(text).filter(|_| self.is_bytes))
             .filter(|value| (self.min..=self.max).contains(value))
             .ok_or_else(|| {
                 let units = if self.is_bytes {
@@ -190,12 +187,6 @@ impl Limit {
     pub fn default_count(&self) -> u32 {
         u32::try_from(self.default).unwrap_or(u32::MAX)
     }
-}
-
-/// Digits only: no sign, no space, no separator.
-fn plain_number(text: &str) -> Option<u64> {
-    let is_plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    is_plain.then(|| text.parse().ok())?
 }
 
 /// Splits and checks one `--config name=value`.

@@ -34,6 +34,12 @@ pub(crate) fn unescape(name: &[u8]) -> Option<Cow<'_, [u8]>> {
     Some(Cow::Owned(whole))
 }
 
+/// A number of digits only: no sign, no space, no separator.
+pub(crate) fn digits<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+    let number = str::from_utf8(text).ok()?.parse().ok();
+    number.filter(|_| text.iter().all(u8::is_ascii_digit))
+}
+
 /// The byte that exactly two hex digits stand for.
 pub(crate) fn hex_byte(digits: &[u8]) -> Option<u8> {
     let digits: [u8; 2] = digits.try_into().ok()?;

@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::api::word;
 use crate::client::{Admin, Error, PartitionOffsets};
 use crate::storage::data_dir::is_topic_name;
 use crate::sys;
@@ -30,8 +31,7 @@ pub(super) fn is_match(pattern: &str, name: &str) -> bool {
 /// What would be right instead.
 pub(super) fn parse_target(target: &str) -> Result<(&str, Option<u32>), Failure> {
     let number = |digits: &str| {
-        let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-        digits.parse().ok().filter(|_| is_plain).ok_or_else(|| {
+        word::digits(digits.as_bytes()).ok_or_else(|| {
             Failure::Usage(format!("'{digits}' is not a partition number: use TOPIC/0"))
         })
     };

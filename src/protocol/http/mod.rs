@@ -9,6 +9,7 @@ mod body;
 mod first_line;
 mod target;
 
+use crate::api::word::digits;
 use std::fmt;
 
 pub use answer::{Call, Framing, Head, Status};
@@ -238,9 +239,7 @@ impl<'a> Fields<'a> {
                     options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));
             } else if is("transfer-encoding") || is("content-length") {
                 let length = if is("content-length") {
-                    let digits = str::from_utf8(value).ok();
-                    let digits = digits.filter(|_| value.iter().all(u8::is_ascii_digit));
-                    digits.and_then(|digits| digits.parse().map(BodyLength::Bytes).ok())
+                    digits(value).map(BodyLength::Bytes)
                 } else {
                     (value.eq_ignore_ascii_case(b"chunked")).then_some(BodyLength::Chunked)
                 };

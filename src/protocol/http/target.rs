@@ -1,6 +1,7 @@
 //! Paths and queries, taken apart.
 #![forbid(unsafe_code)]
 
+use crate::api::word::hex_byte;
 use std::borrow::Cow;
 
 /// A request's target: the segments of its path and the parameters of its query.
@@ -47,15 +48,14 @@ fn decoded(text: &str, is_form: bool) -> Cow<'_, [u8]> {
     if !text.bytes().any(is_special) {
         return Cow::Borrowed(text.as_bytes());
     }
-    let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some(&first) = rest.split_off_first() {
         if first == b'%'
-            && let &[high, low, ref after @ ..] = rest
-            && let Some((high, low)) = digit(high).zip(digit(low))
+            && let Some((digits, after)) = rest.split_at_checked(2)
+            && let Some(byte) = hex_byte(digits)
         {
-            bytes.push(high << 4 | low);
+            bytes.push(byte);
             rest = after;
         } else {
             bytes.push(if is_form && first == b'+' {

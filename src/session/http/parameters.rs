@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use crate::api::word::digits;
 use crate::api::{OffsetSpec, quoted};
 use crate::protocol::http::Query;
 use crate::protocol::line::{self, offsets};
@@ -65,12 +66,6 @@ pub(super) fn number<T: FromStr + PartialOrd + Display>(
             "{name} '{value}' is not a number from {min} to {max}"
         ))
     })
-}
-
-/// A number without a sign.
-pub(super) fn digits<T: FromStr>(text: &[u8]) -> Option<T> {
-    let number = std::str::from_utf8(text).ok()?.parse().ok();
-    number.filter(|_| text.iter().all(u8::is_ascii_digit))
 }
 
 /// The first value of a parameter.

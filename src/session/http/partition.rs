@@ -1,5 +1,6 @@
 //! One partition: its segments, the rows of an index, the way of a lookup, and the bytes of a single record.
 
+use crate::api::word::digits;
 use crate::api::{
     ApiError, ErrorCode, Explanation, IndexRow, OffsetSpec, RecordState, Request as Ask, Response,
     SegmentOverview, Stretch, Target, TimeSpec, quoted,
@@ -23,10 +24,7 @@ const ROWS_DEFAULT: u64 = 500;
 /// The partition that a path names.
 pub(super) fn parse_target<'a>(topic: &'a [u8], number: &[u8]) -> Result<Target<'a>, Fault> {
     let invalid = || Fault::bad(format!("'{}' is not a partition number", quoted(number)));
-    Ok(target(
-        topic,
-        parameters::digits(number).ok_or_else(invalid)?,
-    ))
+    Ok(target(topic, digits(number).ok_or_else(invalid)?))
 }
 
 /// `/api/topics/T/partitions/P`.
