@@ -444,7 +444,8 @@ impl LineCodec {
 
     pub(crate) fn write_commit(result: Result<CommitAnswer, &ApiError>, out: &mut Outbox) {
         match result {
-            Ok(answer) => replies::write_commit(answer, out.tail_mut()),
+            Ok(CommitAnswer::Done) => out.tail_mut().extend_from_slice(b"OK\n"),
+            Ok(CommitAnswer::Held) => out.tail_mut().extend_from_slice(b"OK held\n"),
             Err(error) => replies::write_error(error, out.tail_mut()),
         }
     }

@@ -4,8 +4,8 @@
 use std::io::{self, Write as _};
 
 use crate::api::{
-    ApiError, CommitAnswer, CommittedInfo, ConfigSource, Explanation, PartitionInfo, RecordState,
-    Response, SegmentInfo, TailEvent, counted,
+    ApiError, CommittedInfo, ConfigSource, Explanation, PartitionInfo, RecordState, Response,
+    SegmentInfo, TailEvent, counted,
 };
 use crate::json::integer;
 use crate::outbox::Outbox;
@@ -125,7 +125,7 @@ pub(super) fn write_response(response: &Response, remember: &Remember, out: &mut
 
 /// `OK <n>`, and a line for each item.
 fn list<T>(items: &[T], out: &mut Vec<u8>, line: impl Fn(&T, &mut Vec<u8>) -> io::Result<()>) {
-    ok(&[as_i128(items.len())], out);
+    ok(&[items.len() as i128], out);
     for item in items {
         // Writing to a `Vec` cannot fail.
         let _ = line(item, out);
@@ -182,10 +182,10 @@ pub(super) fn write_read_header(
     value_bytes: impl FnOnce() -> usize,
     out: &mut Vec<u8>,
 ) {
-    let (count, [next, high_watermark]) = (as_i128(count), ends.map(i128::from));
+    let (count, [next, high_watermark]) = (count as i128, ends.map(i128::from));
     match form {
         Form::Tsv | Form::Json => ok(&[count, next, high_watermark], out),
-        Form::Value => ok(&[count, next, high_watermark, as_i128(value_bytes())], out),
+        Form::Value => ok(&[count, next, high_watermark, value_bytes() as i128], out),
     }
 }
 
@@ -200,20 +200,12 @@ fn write_committed(info: &CommittedInfo, out: &mut Vec<u8>) -> io::Result<()> {
     writeln!(out)
 }
 
-/// The good answer to an ACK or COMMIT.
-pub(super) fn write_commit(answer: CommitAnswer, out: &mut Vec<u8>) {
-    out.extend_from_slice(match answer {
-        CommitAnswer::Done => b"OK\n",
-        CommitAnswer::Held => b"OK held\n",
-    });
-}
-
 fn write_described(
     configs: &[(&'static str, String, ConfigSource)],
     partitions: &[PartitionInfo],
     out: &mut Vec<u8>,
 ) {
-    ok(&[as_i128(configs.len() + partitions.len())], out);
+    ok(&[(configs.len() + partitions.len()) as i128], out);
     for (name, value, source) in configs {
         for text in ["config", name, value] {
             field(Some(text.as_bytes()), out);
@@ -314,8 +306,4 @@ pub(super) fn ok(numbers: &[i128], out: &mut Vec<u8>) {
         integer(number, out);
     }
     out.push(b'\n');
-}
-
-fn as_i128(count: usize) -> i128 {
-    i128::try_from(count).unwrap_or(i128::MAX)
 }

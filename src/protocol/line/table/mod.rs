@@ -339,7 +339,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         shape: Shape::Lines,
         options: &[],
         about: &["Lists the segment files of a partition; - means no timestamp."],
-        syntax: Syntax::Line(|args| parse::one_target(args, Request::Segments)),
+        syntax: Syntax::Line(parse::segments),
     },
     VerbSpec {
         name: "SYNC",

@@ -4,9 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use crate::api::{
-    ApiError, CrcMode, ErrorCode, OffsetSpec, Portion, Request, TailFrom, Target, quoted,
-};
+use crate::api::{ApiError, CrcMode, ErrorCode, OffsetSpec, Portion, Request, TailFrom, quoted};
 
 use super::PUT;
 use crate::protocol::line::command::{Command, LineRequest, alone, broker, reading, request};
@@ -46,12 +44,9 @@ pub(super) fn put(args: Args<'_>) -> Result<Command<'_>, ApiError> {
     Ok(broker(Request::Append(target, record.into())))
 }
 
-pub(super) fn one_target<'a>(
-    mut args: Args<'a>,
-    request: impl FnOnce(Target<'a>) -> Request<'a>,
-) -> Result<Command<'a>, ApiError> {
+pub(super) fn segments(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
-    alone(args, broker(request(target)))
+    alone(args, broker(Request::Segments(target)))
 }
 
 pub(super) fn one_topic<'a>(
