@@ -33,10 +33,7 @@ pub struct Rows<R> {
 /// # Errors
 /// What the system says.
 pub fn read<R: Row>(file: &impl File) -> io::Result<Rows<R>> {
-    let mut found = Rows {
-        rows: Vec::new(),
-        faults: Vec::new(),
-    };
+    let mut found = Rows::default();
     let mut buffer = vec![0; CHUNK_BYTES / R::BYTES * R::BYTES];
     let mut position = 0;
     let mut unused_rows = 0;

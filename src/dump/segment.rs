@@ -10,7 +10,7 @@ use crate::format::batch::{
 use crate::format::{Content, DecodeError, EntryHead, LAYOUT_BYTES, Layout};
 use crate::fs::{File, Fs, OpenMode};
 use crate::record::StoredRecord;
-use crate::storage::names::{FileKind, file_kind, segment_file};
+use crate::storage::names::{FileKind, file_kind, log_sizes, segment_file};
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
 use crate::storage::{OffsetRow, Row};
@@ -438,15 +438,5 @@ impl Pass<'_> {
 
 /// Base offsets of the logs in a directory, rising.
 pub(super) fn bases<F: Fs>(fs: &F, dir: &Path) -> std::io::Result<Vec<i64>> {
-    let mut bases: Vec<i64> = fs
-        .read_dir(dir)?
-        .iter()
-        .filter(|entry| !entry.is_dir)
-        .filter_map(|entry| match file_kind(&entry.name.to_string_lossy()) {
-            FileKind::Log(base) => Some(base),
-            _ => None,
-        })
-        .collect();
-    bases.sort_unstable();
-    Ok(bases)
+    Ok(log_sizes(&fs.read_dir(dir)?).into_keys().collect())
 }

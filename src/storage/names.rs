@@ -84,7 +84,7 @@ pub fn entry_kind(entry: &DirEntry) -> FileKind {
 }
 
 /// The length of each `.log` among the entries of a directory, by base offset.
-pub(in crate::storage) fn log_sizes(entries: &[DirEntry]) -> BTreeMap<i64, u64> {
+pub(crate) fn log_sizes(entries: &[DirEntry]) -> BTreeMap<i64, u64> {
     let logs = entries.iter().filter_map(|entry| match entry_kind(entry) {
         FileKind::Log(base) => Some((base, entry.len)),
         _ => None,

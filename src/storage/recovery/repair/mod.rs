@@ -34,7 +34,7 @@ use crate::storage::segment::window::Window;
 const INTERVAL_BYTES: u32 = 4096;
 
 /// What is to be done with a segment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SegmentPlan {
     /// The offset in its name.
     pub base: i64,
@@ -280,12 +280,8 @@ fn plan_segment<F: Fs>(
         base,
         upper,
         size,
-        damaged: Vec::new(),
-        indexes_are_wrong: false,
-        overlaps: false,
         end: base,
-        losses: Vec::new(),
-        has_bad_txn_index: false,
+        ..SegmentPlan::default()
     };
     let layout = plan.look_through(&mut window, &rows)?;
     // Kafka writes none for a short segment, and the next start adds them without a word.
