@@ -26,8 +26,7 @@ pub(crate) const KEY_TYPES: &str = "ECDSA P-256 or P-384, Ed25519, or RSA with 2
 pub(crate) const PSS_SALT: &str = "an RSA-PSS signature needs a salt as long as its hash: sign with `-sigopt rsa_pss_saltlen:digest`";
 
 /// Directory services export such bundles, also under the label of a certificate.
-pub(crate) const CONVERT_PKCS7: &str =
-    "convert a PKCS #7 bundle (.p7b) with `openssl pkcs7 -print_certs`";
+const CONVERT_PKCS7: &str = "convert a PKCS #7 bundle (.p7b) with `openssl pkcs7 -print_certs`";
 
 /// ring's algorithms, with the cheapest key exchange first.
 #[expect(
@@ -93,12 +92,15 @@ impl Pem {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.certificates()?);
         if roots.is_empty() {
-            return Err(format!(
-                "{} has a malformed X.509 certificate; {CONVERT_PKCS7}",
-                self.origin
-            ));
+            return Err(self.malformed());
         }
         Ok(roots)
+    }
+
+    /// The error for a certificate that cannot be parsed.
+    pub(crate) fn malformed(&self) -> String {
+        let origin = &self.origin;
+        format!("{origin} has a malformed X.509 certificate; {CONVERT_PKCS7}")
     }
 
     /// The certificates as a chain that is presented with `key`.

@@ -12,7 +12,7 @@ use x509_parser::signature_algorithm::SignatureAlgorithm;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-use crate::tls::{CONVERT_PKCS7, PSS_SALT, Pem};
+use crate::tls::{PSS_SALT, Pem};
 
 /// The attributes that RFC 2253 writes by name.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -51,12 +51,7 @@ impl Certificate {
     /// The first certificate of a file.
     pub(crate) fn first_of(pem: &Pem) -> Result<Self, String> {
         let first = pem.certificates()?.first().and_then(|der| Self::parse(der));
-        first.ok_or_else(|| {
-            format!(
-                "{} has a malformed X.509 certificate; {CONVERT_PKCS7}",
-                pem.origin
-            )
-        })
+        first.ok_or_else(|| pem.malformed())
     }
 
     /// Those of a file that can be parsed.
