@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::api::{ErrorCode, OffsetSpec};
-use crate::client::Admin;
 
 use super::online::{self, Connect, Listing, borrowed, ignore_if};
 use super::target::{parse_target, select_partition, skip_offline};
@@ -35,39 +34,9 @@ enum Action {
     /// Print a line for each topic: name, partitions, records, bytes
     List(Listing),
     /// Create a topic
-    Create {
-        /// Name of the topic
-        #[arg(value_parser = online::topic)]
-        topic: String,
-        /// Number of partitions; default: num.partitions of the broker
-        #[arg(short, long, value_name = "N", value_parser = online::partitions)]
-        partitions: Option<u32>,
-        /// Accepted for scripts that were written for Kafka; there is always one replica
-        #[arg(short, long, visible_alias = "replicas", value_name = "N", value_parser = online::replication_factor)]
-        replication_factor: Option<u64>,
-        /// A setting of the topic; repeat for more
-        #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
-        config: Vec<(String, String)>,
-        /// Do nothing if the topic exists
-        #[arg(long)]
-        if_not_exists: bool,
-        #[command(flatten)]
-        connect: Connect,
-    },
+    Create(Create),
     /// Change settings of a topic, or add partitions
-    Alter {
-        /// Name of the topic
-        #[arg(value_parser = online::topic)]
-        topic: String,
-        /// New number of partitions; it can only grow
-        #[arg(short, long, value_name = "N", value_parser = online::partitions)]
-        partitions: Option<u32>,
-        /// A setting of the topic; the value `default` restores the broker's value; repeat for more
-        #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
-        config: Vec<(String, String)>,
-        #[command(flatten)]
-        connect: Connect,
-    },
+    Alter(Alter),
     /// Print the settings of a topic (name, value, source) and its partitions (number, earliest, latest, bytes, segments, health)
     Describe {
         /// Name of the topic
@@ -90,6 +59,42 @@ enum Action {
     },
 }
 
+#[derive(Debug, clap::Args)]
+struct Create {
+    /// Name of the topic
+    #[arg(value_parser = online::topic)]
+    topic: String,
+    /// Number of partitions; default: num.partitions of the broker
+    #[arg(short, long, value_name = "N", value_parser = online::partitions)]
+    partitions: Option<u32>,
+    /// Accepted for scripts that were written for Kafka; there is always one replica
+    #[arg(short, long, visible_alias = "replicas", value_name = "N", value_parser = online::replication_factor)]
+    replication_factor: Option<u64>,
+    /// A setting of the topic; repeat for more
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
+    config: Vec<(String, String)>,
+    /// Do nothing if the topic exists
+    #[arg(long)]
+    if_not_exists: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, clap::Args)]
+struct Alter {
+    /// Name of the topic
+    #[arg(value_parser = online::topic)]
+    topic: String,
+    /// New number of partitions; it can only grow
+    #[arg(short, long, value_name = "N", value_parser = online::partitions)]
+    partitions: Option<u32>,
+    /// A setting of the topic; the value `default` restores the broker's value; repeat for more
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
+    config: Vec<(String, String)>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
 /// Does it. What changes something prints nothing.
 ///
 /// # Errors
@@ -98,32 +103,13 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     match &args.action {
         Action::List(listing) => list(listing)?,
-        Action::Create {
-            topic,
-            partitions,
-            config,
-            replication_factor,
-            if_not_exists,
-            connect,
-        } => {
-            online::warn_of_replicas(*replication_factor);
-            let mut admin = connect.admin()?;
-            let created = admin.create(topic, *partitions, &borrowed(config));
-            ignore_if(*if_not_exists, ErrorCode::TopicExists, created)?;
+        Action::Create(args) => {
+            online::warn_of_replicas(args.replication_factor);
+            let mut admin = args.connect.admin()?;
+            let created = admin.create(&args.topic, args.partitions, &borrowed(&args.config));
+            ignore_if(args.if_not_exists, ErrorCode::TopicExists, created)?;
         }
-        Action::Alter {
-            topic,
-            partitions,
-            config,
-            connect,
-        } => {
-            if partitions.is_none() && config.is_empty() {
-                return Err(Failure::Usage(format!(
-                    "no change given for {topic}: use --partitions N, --config NAME=VALUE, or both"
-                )));
-            }
-            alter(&mut connect.admin()?, topic, *partitions, config)?;
-        }
+        Action::Alter(args) => alter(args)?,
         Action::Describe { topic, listing } => describe(topic, listing)?,
         Action::Trim(args) => trim(args)?,
         Action::Delete {
@@ -141,12 +127,14 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn alter(
-    admin: &mut Admin,
-    topic: &str,
-    partitions: Option<u32>,
-    config: &[(String, String)],
-) -> Result<(), Failure> {
+fn alter(args: &Alter) -> Result<(), Failure> {
+    let (topic, partitions, config) = (&args.topic, args.partitions, &args.config);
+    if partitions.is_none() && config.is_empty() {
+        return Err(Failure::Usage(format!(
+            "no change given for {topic}: use --partitions N, --config NAME=VALUE, or both"
+        )));
+    }
+    let mut admin = args.connect.admin()?;
     if config.is_empty() {
         return Ok(admin.partitions(topic, partitions.unwrap_or_default())?);
     }

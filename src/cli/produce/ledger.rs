@@ -28,7 +28,7 @@ impl fmt::Display for Place {
 }
 
 /// The records that are on their way, and those whose fate is known.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// The files that were named; none where lines are read.
     files: Vec<PathBuf>,
@@ -46,9 +46,7 @@ impl Ledger {
         Self {
             files,
             is_typed,
-            waiting: VecDeque::new(),
-            stored: Stored::default(),
-            refused: None,
+            ..Self::default()
         }
     }
 
