@@ -219,10 +219,8 @@ impl Write for Stream {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.flush(),
-            Self::Unix(stream) => stream.flush(),
-        }
+        // Sockets have no buffer in this process.
+        Ok(())
     }
 }
 
