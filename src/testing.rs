@@ -239,9 +239,8 @@ pub(crate) struct Temporary {
 
 impl Temporary {
     pub(crate) fn new() -> io::Result<Self> {
-        let mut random = [0; 8];
-        getrandom::fill(&mut random).map_err(io::Error::other)?;
-        let name = format!("mini-broker-{:016x}", u64::from_be_bytes(random));
+        let random = getrandom::u64().map_err(io::Error::other)?;
+        let name = format!("mini-broker-{random:016x}");
         let path = std::env::temp_dir().join(name);
         fs::DirBuilder::new().mode(0o700).create(&path)?;
         Ok(Self { path })
