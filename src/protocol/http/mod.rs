@@ -112,18 +112,12 @@ pub(crate) fn parse_head<'a>(
     let end = head_end(input, *scanned);
     *scanned = end.map_or(input.len(), |_| 0);
     if end.unwrap_or(input.len() + 1) > HEAD_BYTES_MAX {
-        return Err(too_long());
+        let words = format!("request headers are limited to {HEAD_BYTES_MAX} bytes");
+        return Err(Refusal::new(Status::FIELDS_TOO_LARGE, words));
     }
     end.and_then(|end| input.get(..end))
         .map(request)
         .transpose()
-}
-
-fn too_long() -> Refusal {
-    Refusal::new(
-        Status::FIELDS_TOO_LARGE,
-        format!("request headers are limited to {HEAD_BYTES_MAX} bytes"),
-    )
 }
 
 /// Where the empty line ends that ends a head. Lines end with LF, most of them with CR before it; empty lines before the first do not count.
@@ -197,10 +191,10 @@ fn split_target(target: &str) -> Result<(Option<&str>, &str), Refusal> {
     if target.starts_with('/') {
         return Ok((None, target));
     }
-    let is_scheme = |scheme: &&str| scheme.eq_ignore_ascii_case("http://");
     let absolute = target.split_at_checked("http://".len());
-    let rest = absolute.and_then(|(scheme, rest)| is_scheme(&scheme).then_some(rest));
-    let rest = rest.ok_or_else(|| malformed("its target is not a path that begins with /"))?;
+    let absolute = absolute.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("http://"));
+    let (_, rest) =
+        absolute.ok_or_else(|| malformed("its target is not a path that begins with /"))?;
     let end = rest.find(['/', '?']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at(end);
     Ok((Some(authority), if path.is_empty() { "/" } else { path }))

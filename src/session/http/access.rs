@@ -36,7 +36,7 @@ impl Default for HttpSettings {
 }
 
 /// What is served, and under which names.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(super) has_page: bool,
     pub(crate) has_public_metrics: bool,
@@ -51,9 +51,7 @@ impl Access {
         let name = crate::sys::host_name();
         let mut access = Self {
             has_page: true,
-            has_public_metrics: false,
-            has_writes: false,
-            names: Vec::new(),
+            ..Self::default()
         };
         access.add_names([name.trim()]);
         access
