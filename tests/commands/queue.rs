@@ -148,6 +148,7 @@ fn a_record_whose_program_is_missing_blocks_no_other_and_becomes_a_dead_letter()
         (&[missing, missing, "echo a\n"][..], "1"),
         (&[missing, missing, slow], "3"),
         (&["echo a\n", missing], "1"),
+        (&["echo a\n", missing, missing], "1"),
     ] {
         let broker = with_jobs(&lines.concat());
         ask(&broker, "QUEUE q share.delivery.count.limit=1");
@@ -162,36 +163,35 @@ fn a_record_whose_program_is_missing_blocks_no_other_and_becomes_a_dead_letter()
 }
 
 #[test]
-fn a_follower_outlives_a_single_record_whose_program_is_missing() {
-    let broker = with_jobs("exit 127\n");
-    ask(&broker, "QUEUE q share.delivery.count.limit=1");
-    let mut child = worker(&broker, &["--exec", "exec sh", "--follow", "--count", "2"]);
-    for _ in 0..2 {
-        assert!(told(&mut child).contains("exit code 127; released"));
+fn slow_or_many_records_whose_program_is_missing_block_no_other() {
+    for (missing, count) in [("sleep 1.2; exit 127\n", 3), ("exit 126\n", 120)] {
+        let broker = with_jobs(&(missing.repeat(count) + "echo a\n"));
+        ask(&broker, "QUEUE q share.delivery.count.limit=1");
+        let result = ended(worker(&broker, &["--exec", "exec sh", "--count", "1"]));
+        assert_eq!((result.code, result.text().as_str()), (0, "a\n"));
+        assert_eq!(counts(&broker), format!("{count} 0 0 0"));
     }
-    ask(&broker, "PUT t true");
-    let result = ended(child);
-    assert!(
-        result.code == 0 && result.err.contains("the last; rejected"),
-        "{result:?}"
-    );
 }
 
 #[test]
-fn a_command_that_breaks_after_some_jobs_uses_up_no_record() {
-    // The second script reads its record before it fails.
-    for (lines, script) in [("a\nb\n", "mkdir"), ("a\nb\nc\n", "cat; mkdir")] {
-        let (broker, directory) = (with_jobs(lines), tempfile::tempdir().unwrap());
-        ask(&broker, "QUEUE q share.delivery.count.limit=1");
-        let script = format!("{script} '{}/once' || exit 127", directory.path().display());
-        let result = ended(worker(&broker, &["--exec", &script, "--follow"]));
-        assert!(
-            result.code == 1 && result.err.contains("cannot run"),
-            "{result:?}"
-        );
-        let rest = ended(worker(&broker, &[])).good();
-        assert_eq!(rest.lines().count(), lines.lines().count() - 1);
-    }
+fn once_the_command_has_run_127_is_an_ordinary_failure_whatever_it_has_read() {
+    let broker = with_jobs("a\nb\nc\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=2");
+    let script = "[ $MINI_BROKER_OFFSET = 0 ] || exit 127";
+    let args = ["--exec", script, "--follow", "--count", "5"];
+    let result = ended(worker(&broker, &args));
+    let rejections = result.err.matches("127 in delivery 2, the last; rejected");
+    assert_eq!((result.code, rejections.count()), (0, 2), "{result:?}");
+}
+
+#[test]
+fn a_command_that_cannot_run_stops_the_worker_before_it_has_tried_a_whole_backlog() {
+    let broker = with_jobs(&"a\n".repeat(1100));
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let result = ended(worker(&broker, &["--exec", "exit 127", "--follow"]));
+    let releases = result.err.matches("; released").count();
+    assert_eq!((result.code, releases), (1, 1000));
+    assert_eq!(counts(&broker), "1100 0 0 0");
 }
 
 #[test]

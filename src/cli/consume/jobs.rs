@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
@@ -49,9 +48,6 @@ const STDERR_WAIT: Duration = Duration::from_millis(500);
 /// How often jobs are checked for stopped processes. Only a process's parent gets a signal for that.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The stdin of this many jobs stays open to show whether they have read it. Each takes a file descriptor.
-const OPEN_STDINS_MAX: usize = 16;
-
 /// What happened to a job.
 pub(super) enum JobEvent {
     Ended(Outcome),
@@ -61,8 +57,6 @@ pub(super) enum JobEvent {
 
 struct Process<K> {
     key: K,
-    /// It shares its position with the job.
-    stdin: Option<File>,
     stderr: Option<StderrTail>,
     /// The process groups that were reported as stopped.
     stopped: BTreeSet<i32>,
@@ -104,7 +98,7 @@ impl<K: Copy> JobProcesses<K> {
         // Unlike a pipe, a file needs no reader, and holds the whole value even if the worker is killed.
         let stdin = sys::anonymous_file()?;
         stdin.write_all_at(value, 0)?;
-        command.stdin(stdin.try_clone()?);
+        command.stdin(stdin);
         // A terminal would send it the worker's Ctrl-C, and stop it when it reads.
         let spawned =
             sys::in_new_session(&mut command, self.guard_input.try_clone()?.into()).spawn();
@@ -113,7 +107,6 @@ impl<K: Copy> JobProcesses<K> {
         self.instruct_guard(&format!("+ {pid}"));
         let process = Process {
             key,
-            stdin: (self.by_pid.len() < OPEN_STDINS_MAX).then_some(stdin),
             stderr: child.stderr.take().and_then(StderrTail::follow),
             stopped: BTreeSet::new(),
         };
@@ -141,9 +134,7 @@ impl<K: Copy> JobProcesses<K> {
             self.instruct_guard(&format!("- {number}"));
             // This also waits until its last lines are forwarded.
             let stderr = process.stderr.as_ref().map(StderrTail::bytes);
-            let stdin = process.stdin;
-            let position = stdin.and_then(|mut file| file.stream_position().ok());
-            let outcome = Outcome::of(status, stderr, position > Some(0));
+            let outcome = Outcome::of(status, stderr);
             events.push((process.key, JobEvent::Ended(outcome)));
         }
         if self.checked_at.elapsed() >= STOP_CHECK_INTERVAL {
@@ -230,21 +221,16 @@ pub(super) struct JobFailure {
     pub(super) reason: String,
     /// The end of the job's stderr, with `--keep-stderr`.
     pub(super) stderr: Option<Vec<u8>>,
-    pub(super) has_read_value: bool,
 }
 
 impl Outcome {
-    fn of(status: WaitStatus, stderr: Option<Vec<u8>>, has_read_value: bool) -> Self {
+    fn of(status: WaitStatus, stderr: Option<Vec<u8>>) -> Self {
         let code = status.exit_status();
         let reason = match code {
             Some(code) => format!("exit code {code}"),
             None => format!("signal {}", status.terminating_signal().unwrap_or_default()),
         };
-        let failure = JobFailure {
-            reason,
-            stderr,
-            has_read_value,
-        };
+        let failure = JobFailure { reason, stderr };
         match code {
             Some(0) => Self::Done,
             Some(EXIT_REJECT) => Self::Rejected(failure),

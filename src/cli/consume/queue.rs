@@ -41,12 +41,8 @@ const ADOPTION_WINDOW: Duration = Duration::from_mins(1);
 const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 /// The time between SIGTERM and SIGKILL for jobs that are terminated.
 const KILL_DELAY: Duration = Duration::from_secs(5);
-/// A record whose command cannot run is ready again after this time, so that later records go first.
-const UNRUNNABLE_DELAY: Duration = Duration::from_secs(1);
-/// After this many such records in a row, the command itself is taken to be broken.
-const UNRUNNABLE_RECORDS_MAX: usize = 100;
-/// How many such records are remembered: as many as a partition can have unfinished.
-const UNRUNNABLE_MEMORY: usize = 10_000;
+/// With this many held records, the command is taken to be broken. Half of a partition's default locks stay free for other workers.
+const HELD_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct JobId {
@@ -74,17 +70,15 @@ struct Worker<'a, 'r> {
     unacknowledged: Vec<(JobId, Lease, Outcome)>,
     /// Completed jobs whose lock was lost.
     orphans: BTreeMap<JobId, (Outcome, Instant)>,
-    /// With `--exec`. A job's key has the time of its `TAKE`.
-    jobs: Option<JobProcesses<(JobId, Instant)>>,
+    /// With `--exec`.
+    jobs: Option<JobProcesses<JobId>>,
     signals: Option<UnixStream>,
     /// Without `--exec`.
     printing: Option<Arc<Printing>>,
-    /// Why the command seems broken. The worker fails with it when no other record is ready.
-    unrunnable_reason: Option<String>,
-    /// The records whose command could not run, each with the time of the first such `TAKE`.
-    unrunnable: BTreeMap<JobId, Instant>,
-    /// The time of the latest `TAKE` for which the command could run.
-    runnable_at: Option<Instant>,
+    /// Records whose command could not run. They stay locked, so that `TAKE` returns others.
+    held: Vec<(JobId, Lease, Outcome)>,
+    /// Whether a job has ended other than with 126 or 127, which makes those ordinary failures.
+    has_run: bool,
     terminated_at: Option<Instant>,
     signalled_at: Option<Instant>,
     /// The result of the command, once it takes no more records.
@@ -150,9 +144,8 @@ impl Run<'_> {
             running: BTreeMap::new(),
             unacknowledged: Vec::new(),
             orphans: BTreeMap::new(),
-            unrunnable_reason: None,
-            unrunnable: BTreeMap::new(),
-            runnable_at: None,
+            held: Vec::new(),
+            has_run: false,
             terminated_at: None,
             signalled_at: None,
             result: None,
@@ -177,12 +170,6 @@ impl Worker<'_, '_> {
             if self.running.is_empty()
                 && let Some(result) = self.result.take()
             {
-                if let Some(reason) = self.unrunnable_reason {
-                    let message = format!(
-                        "cannot run the command of --exec ({reason}); check that it exists and is executable"
-                    );
-                    return Err(Failure::Failed(message).into());
-                }
                 return result.and(step.map_err(Stop::from));
             }
             match step {
@@ -198,6 +185,11 @@ impl Worker<'_, '_> {
     }
 
     fn step(&mut self) -> Result<(), Error> {
+        // A held record whose lock expired would use up a delivery.
+        let may_expire = !self.may_renew && self.renewed_at.elapsed() >= self.lock / 3;
+        if self.result.is_some() || self.held.len() >= HELD_MAX || may_expire {
+            self.fail_if_holding();
+        }
         self.acknowledge().and(self.renew())?;
         if self.capacity() > 0 {
             self.take()?;
@@ -276,11 +268,11 @@ impl Worker<'_, '_> {
             Duration::ZERO
         };
         let events = self.jobs.as_mut().map(|jobs| jobs.poll(wait));
-        for ((id, taken_at), event) in events.unwrap_or_default() {
+        for (id, event) in events.unwrap_or_default() {
             match event {
                 JobEvent::Ended(outcome) => {
                     let lease = self.running.remove(&id).flatten();
-                    let outcome = self.attribute(id, taken_at, outcome);
+                    let outcome = self.attribute(outcome);
                     self.complete(id, lease, outcome);
                 }
                 JobEvent::Stopped(group) => {
@@ -294,49 +286,36 @@ impl Worker<'_, '_> {
         }
     }
 
-    /// Decides whether a job that could not run is its record's failure, or shows that the command is broken.
-    ///
-    /// It is the record's if the command has run for one that was taken no earlier. A single record whose value the command has read
-    /// proves nothing against the command: it fails if that has run before, and otherwise a follower waits for another record.
-    fn attribute(&mut self, id: JobId, taken_at: Instant, outcome: Outcome) -> Outcome {
-        let Outcome::Unrunnable(failure) = outcome else {
-            self.runnable_at = self.runnable_at.max(Some(taken_at));
-            if self.unrunnable_reason.is_some() && self.result.is_none() && self.unexplained() == 0
-            {
-                self.unrunnable_reason = None;
+    /// Once the command is known to run, every failure is its record's, and the held records get another attempt.
+    fn attribute(&mut self, outcome: Outcome) -> Outcome {
+        match outcome {
+            Outcome::Unrunnable(failure) if self.has_run => return Outcome::Failed(failure),
+            // --count counts the jobs that ran.
+            Outcome::Unrunnable(_) => {
+                self.run.left = self.run.left.map(|left| left.saturating_add(1));
             }
-            return outcome;
-        };
-        if self.unrunnable.len() >= UNRUNNABLE_MEMORY {
-            self.unrunnable.pop_first();
-        }
-        let first = *self.unrunnable.entry(id).or_insert(taken_at);
-        let is_single = self.unexplained() == 1 && failure.has_read_value;
-        let (is_repeat, has_run) = (first < taken_at, self.runnable_at.is_some());
-        if Some(first) <= self.runnable_at || is_single && is_repeat && has_run {
-            return Outcome::Failed(failure);
-        }
-        // --count counts the jobs that ran.
-        self.run.left = self.run.left.map(|left| left.saturating_add(1));
-        if !(is_single && (has_run || self.run.args.follow)) {
-            self.unrunnable_reason = Some(failure.reason.clone());
-            let mut running = self.running.keys();
-            let is_hopeless = running.all(|id| self.unrunnable.contains_key(id));
-            if is_repeat && is_hopeless || self.unexplained() >= UNRUNNABLE_RECORDS_MAX {
-                self.stop(Ok(()));
+            _ => {
+                self.has_run = true;
+                self.unacknowledged.append(&mut self.held);
             }
         }
-        Outcome::Unrunnable(failure)
+        outcome
     }
 
-    /// The number of records whose command could not run since it last could.
-    fn unexplained(&self) -> usize {
-        let times = self.unrunnable.values();
-        times.filter(|at| Some(**at) > self.runnable_at).count()
+    /// Releases the held records, if any, and blames the command for them.
+    fn fail_if_holding(&mut self) {
+        if let Some((_, _, Outcome::Unrunnable(JobFailure { reason, .. }))) = self.held.last() {
+            let message = format!(
+                "cannot run the command of --exec ({reason}); check that it exists and is executable"
+            );
+            self.stop(Err(Failure::Failed(message).into()));
+            self.unacknowledged.append(&mut self.held);
+        }
     }
 
     fn complete(&mut self, id: JobId, lease: Option<Lease>, outcome: Outcome) {
         match (lease, outcome) {
+            (Some(lease), outcome @ Outcome::Unrunnable(_)) => self.held.push((id, lease, outcome)),
             (Some(lease), outcome) => self.unacknowledged.push((id, lease, outcome)),
             (None, Outcome::Failed(failure) | Outcome::Unrunnable(failure)) => {
                 self.report(id, &failure.reason);
@@ -379,12 +358,12 @@ impl Worker<'_, '_> {
         }
         self.orphans
             .retain(|_, (_, since)| since.elapsed() < ADOPTION_WINDOW);
-        let (mut printed, taken_at) = (Ok(()), Instant::now());
+        let mut printed = Ok(());
         for (record, lease) in records.iter().zip(leases) {
             if self.jobs.is_none() && printed.is_ok() {
                 printed = self.run.print(&record).map(drop);
             }
-            self.start(&record, lease, taken_at);
+            self.start(&record, lease);
         }
         if let Err(stop) = printed.and_then(|()| self.run.flush()) {
             // They may not have been printed.
@@ -403,9 +382,8 @@ impl Worker<'_, '_> {
         if !self.running.is_empty() {
             return Ok(());
         }
-        if self.unrunnable_reason.is_some() {
-            self.stop(Ok(()));
-        } else if !self.run.args.follow {
+        self.fail_if_holding();
+        if !self.run.args.follow {
             let rows = self.admin.queue(self.queue, "")?.partitions;
             let offline = self.offline.as_deref().unwrap_or_default();
             let mut online = rows.iter().filter(|row| !offline.contains(&row.partition));
@@ -420,7 +398,7 @@ impl Worker<'_, '_> {
         Ok(())
     }
 
-    fn start(&mut self, record: &Fetched<'_>, lease: Lease, taken_at: Instant) {
+    fn start(&mut self, record: &Fetched<'_>, lease: Lease) {
         let id = JobId {
             partition: record.partition,
             offset: record.offset,
@@ -440,20 +418,19 @@ impl Worker<'_, '_> {
                 );
                 self.report(id, &message);
             }
-            self.run.left = self.run.left.map(|left| left.saturating_sub(1));
             let mut command = jobs::command(script, record, lease.delivery);
             if self.run.args.keep_stderr {
                 command.stderr(Stdio::piped());
             }
             let (jobs, value) = (self.jobs.as_mut(), record.value.unwrap_or_default());
-            if let Some(Err(error)) = jobs.map(|jobs| jobs.start((id, taken_at), command, value)) {
+            if let Some(Err(error)) = jobs.map(|jobs| jobs.start(id, command, value)) {
                 let failure = JobFailure {
                     reason: error.to_string(),
-                    ..JobFailure::default()
+                    stderr: None,
                 };
-                let outcome = self.attribute(id, taken_at, Outcome::Unrunnable(failure));
-                self.complete(id, Some(lease), outcome);
+                self.complete(id, Some(lease), Outcome::Unrunnable(failure));
             } else {
+                self.run.left = self.run.left.map(|left| left.saturating_sub(1));
                 self.running.insert(id, Some(lease));
             }
         } else {
@@ -539,13 +516,15 @@ impl Worker<'_, '_> {
             return Ok(());
         }
         let leases = self.running.values().flatten();
+        // The loss of a held record's lock shows when it is released.
         let requests: Vec<_> = leases
+            .chain(self.held.iter().map(|(_, lease, _)| lease))
             .map(|lease| format!("RENEW {} lock={}", lease.receipt, self.lock.as_millis()))
             .collect();
         let (sent_at, mut lost) = (Instant::now(), 0);
-        let held = self.running.values_mut().filter(|job| job.is_some());
+        let locked = self.running.values_mut().filter(|job| job.is_some());
         if !requests.is_empty() {
-            for (job, response) in held.zip(self.admin.pipeline(&requests)?) {
+            for (job, response) in locked.zip(self.admin.pipeline(&requests)?) {
                 match response {
                     Err(error) if is_lock_lost(&error) => {
                         lost += 1;
@@ -572,7 +551,7 @@ impl Worker<'_, '_> {
 fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
     match outcome {
         Outcome::Done => format!("ACCEPT {receipt}"),
-        Outcome::Rejected(JobFailure { reason, stderr, .. }) => {
+        Outcome::Rejected(JobFailure { reason, stderr }) => {
             let encoded = stderr.as_ref().map(|bytes| STANDARD.encode(bytes));
             let option = encoded.map_or_else(String::new, |text| format!("stderr={text} "));
             format!("REJECT {option}{receipt} {reason}")
@@ -581,11 +560,7 @@ fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
             "RELEASE {receipt} delay={}",
             retry_delay(*delivery).as_millis()
         ),
-        Outcome::Unrunnable(_) => format!(
-            "RELEASE {receipt} count=no delay={}",
-            UNRUNNABLE_DELAY.as_millis()
-        ),
-        Outcome::Interrupted => format!("RELEASE {receipt} count=no"),
+        Outcome::Unrunnable(_) | Outcome::Interrupted => format!("RELEASE {receipt} count=no"),
     }
 }
 
