@@ -71,7 +71,7 @@ pub(super) struct Digest {
     pub(super) offset: i64,
     pub(super) is_tombstone: bool,
     pub(super) is_append_time: bool,
-    timestamp: i64,
+    pub(super) timestamp: i64,
     /// The hashes of key, value and headers; 0 for null.
     fields: [u64; 3],
 }
@@ -176,6 +176,23 @@ impl<'a> Fetched<'a> {
                 .clamp(fetched.range.end, wanted.end);
         }
         Ok(fetched)
+    }
+
+    /// Also covers the markers and aborted records right after `wanted`. Once the source has deleted them, they would look like lost records.
+    pub(super) fn parse_with_markers(
+        partition: &'a Partition,
+        result: &FetchPartitionResult<'a>,
+        wanted: Range<i64>,
+    ) -> Result<Self> {
+        let fetched = Self::parse(partition, result, wanted.clone())?;
+        if fetched.range.end < wanted.end {
+            return Ok(fetched);
+        }
+        let rest = Self::parse(partition, result, wanted.end..i64::MAX)?;
+        let mut heads = rest.batches.iter().map(|(head, _)| head);
+        let next = heads.find(|head| head.last_offset() >= wanted.end);
+        let end = next.map_or(rest.range.end, |head| head.base_offset.max(wanted.end));
+        Self::parse(partition, result, wanted.start..end)
     }
 
     fn unreadable(&self, offset: i64, error: &dyn Display) -> Error {

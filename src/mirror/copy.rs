@@ -84,7 +84,7 @@ impl Cursor {
     pub(super) fn history(&self, placement: &Placement) -> History {
         let mut history = placement.history;
         if self.position < self.source_start {
-            history.note_skipped(self.position, self.source_start);
+            history.note_skipped(self.position, self.source_start, true);
             history.may_lack_tombstones |= self.target_end > 0 && self.plan.is_compacted();
         }
         history
@@ -145,8 +145,8 @@ impl Chunk {
             }
         }
         refused.retain(|(offset, _)| *offset < map.source_end);
-        if let Some(&(offset, _)) = refused.last() {
-            history.note_skipped(offset, offset + 1);
+        for &(offset, refusal) in &refused {
+            history.note_skipped(offset, offset + 1, refusal != Refusal::Key);
         }
         Ok(Some(Self {
             source: source.clone(),
@@ -297,7 +297,8 @@ impl Session<'_> {
                 if let Some(cursor) = self.cursors.get_mut(source)
                     && let Some(placement) = self.state.journal.placements.get(&cursor.target)
                 {
-                    let fetched = Fetched::parse(source, result, cursor.position..cursor.goal)?;
+                    let wanted = cursor.position..cursor.goal;
+                    let fetched = Fetched::parse_with_markers(source, result, wanted)?;
                     let is_at_end = cursor.position >= result.last_stable_offset;
                     cursor.is_blocked = is_at_end && cursor.position < result.high_watermark;
                     cursor.is_at_end = fetched.range.end >= result.last_stable_offset;

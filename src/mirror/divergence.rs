@@ -173,7 +173,7 @@ impl Comparison<'_> {
         let log_start = self.source.offset(self.partition, Bound::Start)?;
         let mut offsets: Vec<_> = live.into_values().collect();
         let (first, last) = history.deleted_keys.unwrap_or((0, -1));
-        let expired = history.skipped_end..log_start;
+        let expired = history.skipped_keys_end..log_start;
         offsets.retain(|offset| !expired.contains(offset) || (first..=last).contains(offset));
         offsets.sort_unstable();
         history.deleted_keys = offsets.first().copied().zip(offsets.last().copied());
@@ -224,12 +224,10 @@ impl Comparison<'_> {
                     )));
                 }
                 equal += 1;
-            } else if let Some(key) = original.key().filter(|_| cursor.plan.is_compacted()) {
-                if !original.is_tombstone {
-                    compacted.insert(key, offset);
-                }
             } else if !cursor.plan.source_settings.is_compacted() {
                 return Ok(Err(missing(offset)));
+            } else if let Some(key) = original.key().filter(|_| !original.is_tombstone) {
+                compacted.insert(key, offset);
             }
         }
         if !compacted.is_empty() {
@@ -375,13 +373,18 @@ impl Session<'_> {
         let has_arrived = gap_at < cursor.target_end && map.find(last).is_some();
         let is_deleted = first < history.skipped_end.min(cursor.source_start);
         let kept = map.first_kept(copy_start);
-        if kept > cursor.source_start
-            && let Some(oldest) = Reader::open(comparison.source, partition)?.seek(0)?
-            && oldest.offset < kept
-        {
+        let (expired, mut oldest) = (cursor.plan.source_settings.expired_timestamps(), None);
+        if kept > cursor.source_start {
+            Reader::open(comparison.source, partition)?.scan(0..kept, |record| {
+                if !expired.contains(&record.timestamp) {
+                    oldest.get_or_insert(record.offset);
+                }
+            })?;
+        }
+        if let Some(oldest) = oldest {
             self.state.fail(format!(
                 "the target has deleted its copy of {} of {partition}, which the source still has; delete the copy and mirror again, with no shorter retention than the source's",
-                offsets_text(oldest.offset, kept - 1)
+                offsets_text(oldest, kept - 1)
             ));
         }
         if is_deleted && gap_at > copy_start && !has_arrived {
@@ -435,7 +438,11 @@ impl Session<'_> {
     }
 
     /// Returns the number of equal records.
-    fn verify_partition(&mut self, partition: &Partition, skipped: &mut Skipped) -> Result<i64> {
+    pub(super) fn verify_partition(
+        &mut self,
+        partition: &Partition,
+        skipped: &mut Skipped,
+    ) -> Result<i64> {
         let Some(cursor) = self.cursors.get_mut(partition) else {
             return Ok(0);
         };
@@ -478,4 +485,4 @@ impl Session<'_> {
 }
 
 /// The first offset, last offset and number of the records that the mirror has skipped and the source still has.
-type Skipped = Option<(i64, i64, u64)>;
+pub(super) type Skipped = Option<(i64, i64, u64)>;

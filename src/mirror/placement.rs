@@ -97,6 +97,8 @@ pub(super) struct History {
     /// The last range of source offsets that was reported as not copied.
     pub(super) skipped_start: i64,
     pub(super) skipped_end: i64,
+    /// The end of the last skipped range that may have had a key, and so a tombstone.
+    pub(super) skipped_keys_end: i64,
     /// The source was found to be another log. Only the record of `last_read` disproves that.
     pub(super) has_diverged: bool,
     /// The source removed offsets of a compacted topic before they were read, and the keys have not been found equal since.
@@ -106,7 +108,10 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn note_skipped(&mut self, start: i64, end: i64) {
+    pub(super) fn note_skipped(&mut self, start: i64, end: i64, may_have_keys: bool) {
+        if may_have_keys {
+            self.skipped_keys_end = self.skipped_keys_end.max(end);
+        }
         if end > self.skipped_end {
             (self.skipped_start, self.skipped_end) = (start, end);
         }

@@ -278,6 +278,14 @@ impl Session<'_> {
             }
         }
         failures.into_result()?;
+        for source in &sources {
+            let plan = self.cursors.get(source).map(|cursor| &cursor.plan);
+            // Once the copy has the source's policy, nothing shows that compaction may have removed records.
+            if plan.is_some_and(|plan| plan.is_compacted() && !plan.source_settings.is_compacted())
+            {
+                self.verify_partition(source, &mut None)?;
+            }
+        }
         for cursor in self
             .cursors
             .values()

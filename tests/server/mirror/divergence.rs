@@ -214,21 +214,86 @@ fn finish_fails_while_the_source_has_records_that_the_target_has_deleted() {
 }
 
 #[test]
-fn verify_misses_no_record_that_the_target_has_compacted_without_a_successor() {
+fn verify_and_finish_fail_for_records_that_only_the_target_has_compacted() {
     let pair = Pair::start();
-    feed(&pair.source, "t", "keyless\n");
     pair.mirror("").output(0);
     run(
         &pair.target,
         &format!("topics alter t --config cleanup.policy=compact {COMPACT_SOON}"),
     );
     wait_until(|| {
-        produce(&pair.source, "t", 0..1);
+        produce(&pair.source, "t", 6..7);
         pair.mirror("").output(0);
-        !run(&pair.target, "consume t").contains("keyless")
+        !run(&pair.target, "consume t").contains("value-0")
     });
+    for flags in ["--verify", "--finish", "--finish"] {
+        pair.mirror(flags).fails_with("offset 0 of t/0 is missing");
+    }
+}
+
+#[test]
+fn finish_accepts_a_compacted_copy_that_lacks_nothing() {
+    let pair = Pair::start();
+    run(&pair.source, "topics trim t --before 2");
+    pair.mirror("").output(0);
+    run(
+        &pair.target,
+        "topics alter t --config cleanup.policy=compact",
+    );
+    pair.mirror("--finish").output(0);
+}
+
+#[test]
+fn the_target_may_delete_records_that_are_past_the_retention_of_the_source() {
+    let pair = Pair::start();
+    run(&pair.source, "topics create u");
+    let old = "{\"value\":\"old\",\"timestamp\":1700000000000}\n";
+    let lines = format!("{old}{{\"value\":\"new\"}}\n");
+    feed(&pair.source, "u --json", &lines);
+    pair.mirror("").output(0);
+    run(&pair.target, "topics trim u --before 1");
+    for flags in ["--verify", "--finish"] {
+        pair.mirror(flags).output(0);
+    }
+    run(&pair.target, "topics trim u --before 2");
     pair.mirror("--verify")
-        .fails_with("offset 5 of t/0 is missing");
+        .fails_with("copy of offset 1 of u/0");
+}
+
+#[test]
+fn the_marker_of_an_awaited_transaction_is_no_lost_record() {
+    for end in ["TXN COMMIT", "TXN ABORT"] {
+        let pair = Pair::start();
+        let mut client = pair.source.client();
+        for line in ["TXN BEGIN", "PUT t open"] {
+            assert!(client.ask(line).starts_with("OK"), "{line}");
+        }
+        let mut mirror = pair.mirror("");
+        mirror.wait_for_message("open transaction");
+        assert!(client.ask(end).starts_with("OK"));
+        mirror.output(0);
+        run(&pair.source, "topics trim t --before latest");
+        for flags in ["--verify", "--finish"] {
+            pair.mirror(flags).output(0);
+        }
+    }
+}
+
+#[test]
+fn a_skipped_record_without_a_key_is_not_taken_for_a_tombstone() {
+    let pair = Pair::start();
+    feed(&pair.source, "t", "keyless\n");
+    run(
+        &pair.source,
+        "topics alter t --config cleanup.policy=compact,delete",
+    );
+    pair.mirror("").fails_with("skipped offset 5");
+    run(&pair.source, "topics trim t --before latest");
+    let message = pair.mirror("--verify").output(1);
+    assert!(
+        message.contains("has a gap") && !message.contains("keeps keys"),
+        "{message}"
+    );
 }
 
 #[test]
