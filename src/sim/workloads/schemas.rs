@@ -79,15 +79,18 @@ async fn register_one(sim: &Sim, ids: &Ids, size: u32) -> i64 {
     id
 }
 
-/// A trim of all records would free every id at the next start.
-async fn try_to_trim(sim: &Sim) {
+/// Without its records, the registry would assign every id again.
+async fn try_to_delete(sim: &Sim) {
     sim.retry("schemas", async |client| {
         let offsets = client.listing("OFFSETS _schemas").await?;
         let end = offsets[0].rsplit('\t').next().unwrap();
-        match client.command(&format!("TRIM _schemas {end}")).await {
-            Err(error) if error.has_code("BAD_ARGUMENT") => Ok(()),
-            result => result.map(drop),
+        for line in [&format!("TRIM _schemas {end}"), "DELETE _schemas"] {
+            match client.command(line).await {
+                Err(error) if error.has_code("BAD_ARGUMENT") => {}
+                result => drop(result?),
+            }
         }
+        Ok(())
     })
     .await;
 }
@@ -136,7 +139,7 @@ fn register(sim: &Sim, clients: u32, rounds: u32) {
             .await;
             sim.sleep(1000).await;
         }
-        try_to_trim(&sim).await;
+        try_to_delete(&sim).await;
         sim.crash(Crash::PowerCut(0));
         register_one(&sim, &ids, clients * rounds + 1).await;
         let all: Vec<_> = ids.borrow().keys().copied().collect();

@@ -383,21 +383,29 @@ fn a_deleted_id_of_a_context_does_not_fall_back_to_the_default_context() {
 }
 
 #[test]
-fn deleting_the_topic_frees_no_id_that_the_broker_has_given() {
+fn the_topic_loses_its_records_only_while_the_registry_is_read_only() {
     let (dir, server) = start(WRITES);
+    for line in ["CREATE _schemas", "DELETE _schemas"] {
+        assert!(server.client().ask(line).starts_with("OK"), "{line}");
+    }
     script(&server, r#"POST /subjects/s/versions $A => {"id":1}"#);
-    assert!(server.client().ask("DELETE _schemas").starts_with("OK"));
-    script(
-        &server,
-        r#"GET /subjects => []
-        POST /subjects/s/versions $B => {"id":2,"version":1}
-        PUT /mode/t {"mode":"IMPORT"} => {}
-        POST /subjects/t/versions {"schema":$INT,"id":1} => !42205 to another schema
-        POST /subjects/t/versions {"schema":$A,"id":1} => {"id":1}"#,
-    );
     server.kill();
     let server = Server::start(&dir.path().join("data"), WRITES);
-    script(&server, r#"POST /subjects/u/versions $INT => {"id":3}"#);
+    for command in [
+        "topics delete _schemas",
+        "topics alter _schemas --config cleanup.policy=compact,delete",
+    ] {
+        let refusal = run(dir.path(), &server, command, "");
+        assert!(refusal.contains("without --http-writes"), "{refusal}");
+    }
+    let harmless = "ALTER _schemas cleanup.policy=compact segment.ms=100000";
+    assert!(server.client().ask(harmless).starts_with("OK"));
+    script(&server, r#"POST /subjects/t/versions $B => {"id":2}"#);
+    server.stop();
+    let server = Server::start(&dir.path().join("data"), &[]);
+    script(&server, r#"GET /subjects => ["s","t"]"#);
+    assert!(server.client().ask("DELETE _schemas").starts_with("OK"));
+    script(&server, "GET /subjects => []");
 }
 
 #[test]
@@ -520,7 +528,15 @@ fn records_of_other_registries_are_applied_and_deleted_in_their_spelling() {
             r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#
         ]
     );
+}
 
+#[test]
+fn the_topic_of_an_external_registry_can_be_altered_and_deleted() {
+    let (dir, server) = start(&[]);
+    let record = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"id":1,"schema":$A}"#;
+    append(dir.path(), &server, record);
+    server.stop();
+    let server = Server::start(&dir.path().join("data"), WRITES);
     server.client().ask("ALTER _schemas cleanup.policy=delete");
     script(
         &server,

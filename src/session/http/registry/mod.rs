@@ -245,10 +245,8 @@ fn append<F: Fs>(change: Change, context: &mut Context<'_, F>) -> Option<Step<F>
     Some(match appended.transpose()? {
         Err(error) => context.respond(Err(error.into())),
         Ok(run) => Step::after(Event::Flush, move |context: &mut Context<'_, F>| {
-            // The state must know an acknowledged id even if the topic is deleted before the next request, which reports any error.
-            let replica = &mut context.shared.registry.replica;
-            drop(replica.catch_up(&mut context.caller, context.work));
-            match context.caller.verdict(&run).clone() {
+            let verdict = context.caller.verdict(&run).clone();
+            match verdict {
                 Verdict {
                     good_below,
                     error: Some(error),

@@ -182,19 +182,6 @@ pub(super) struct State {
 }
 
 impl State {
-    /// An empty state that remembers the ids of this one, since records and the caches of clients still have them.
-    pub(super) fn cleared(mut self) -> Self {
-        for version in self.subjects.into_values().flat_map(BTreeMap::into_values) {
-            let claim = (version.id, version.subject);
-            self.former.insert(claim, version.guid);
-        }
-        Self {
-            highest_ids: self.highest_ids,
-            former: self.former,
-            ..Self::default()
-        }
-    }
-
     /// Versions and settings together.
     pub(super) fn entries(&self) -> usize {
         self.by_id.len() + self.settings.len()

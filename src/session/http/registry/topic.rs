@@ -122,11 +122,8 @@ impl Replica {
         loop {
             let (topic_id, offsets) = caller.schema_offsets()?;
             if topic_id != self.topic_id || offsets.end < self.next_offset {
-                *self = Self {
-                    state: std::mem::take(&mut self.state).cleared(),
-                    topic_id,
-                    ..Self::default()
-                };
+                *self = Self::default();
+                self.topic_id = topic_id;
             }
             self.is_trimmed = offsets.start > 0;
             self.next_offset = self.next_offset.max(offsets.start);
