@@ -124,10 +124,10 @@ fn json_lines_are_encoded_and_decoded_in_each_language() {
         printf '{"n":1}\n\n{"n":"x"}\n{"n":3}\n' | mb produce u --schema t-value => ...line 3: the value does not fit schema 1...exit 1
         mb consume u --decode --group g; mb consume u --decode --queue q --from earliest => {"n":1} {"n":1}
         echo 1 | mb produce u --schema missing => ...subject 'missing' not found exit 1
-        mb schemas register :.c:money money.proto => 1
-        mb schemas register :.c:p-value bill.proto --reference a/money.proto=money => 2
+        mb schemas register :.c:money money.proto => 3
+        mb schemas register :.c:p-value bill.proto --reference a/money.proto=money => 4
         echo '{"sum":{"cents":5}}' | mb produce p --schema :.c:p-value --message Bill =>
-        echo '{}' | mb produce other --schema :.c:p-value => ...by its id 2...register it as other-value exit 1
+        echo '{}' | mb produce other --schema :.c:p-value => ...by its id 4...register it as other-value exit 1
         mb consume p --decode => {"sum":{"cents":5}}"#,
     );
 }

@@ -279,8 +279,9 @@ fn a_copied_topic_keeps_its_schemas_when_a_producer_registers_its_plain_subject(
         &server,
         r#"POST /subjects/other/versions $A => {"id":1}
         PUT /config {"compatibility":"NONE"} => {"compatibility":"NONE"}
-        POST /subjects/:.old:s/versions $B => {"id":1}
-        POST /subjects/:.old:s/versions $INT => {"id":2}
+        PUT /mode/:.old: {"mode":"IMPORT"} => {}
+        POST /subjects/:.old:s/versions {"schema":$B,"id":1} => {"id":1}
+        POST /subjects/:.old:s/versions {"schema":$INT,"id":2} => {"id":2}
         POST /subjects/s/versions $A => {"id":3}
         GET /schemas/ids/1?subject=s => {"schema":$B}
         GET /schemas/ids/2?subject=s => {"schema":$INT}
@@ -299,9 +300,29 @@ fn a_context_changes_no_lookup_of_a_plain_subject_and_keeps_its_references() {
         POST /subjects/:.staging:s/versions $B => {"id":3}
         GET /schemas/ids/1?subject=s => {"schema":$A}
         POST /subjects/:.old:shared/versions $A => {"id":1}
-        POST /subjects/:.old:t/versions {"schema":$USER,"references":[{"name":"R","subject":"shared","version":1}]} => {"id":2}
+        PUT /mode/:.old:t {"mode":"IMPORT"} => {}
+        POST /subjects/:.old:t/versions {"id":2,"schema":$USER,"references":[{"name":"R","subject":"shared","version":1}]} => {"id":2}
         GET /schemas/ids/2?subject=t => {"references":[{"subject":":.old:shared"}]}
         GET /contexts/.old/schemas/ids/2 => {"references":[{"subject":"shared"}]}"#,
+    );
+}
+
+#[test]
+fn only_an_import_takes_an_id_that_another_schema_has_in_any_context() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/com.A/versions $A => {"id":1}
+        POST /subjects/:.a:t-value/versions $B => {"id":2}
+        POST /subjects/:.b:t-value/versions $INT => {"id":3}
+        POST /subjects/com.AB/versions $AB => {"id":4}
+        POST /schemas/ids/1/decode?subject=t-value [] => {"subject":"com.A"}
+        POST /schemas/ids/2/decode?subject=t-value [] => {"subject":":.a:t-value"}
+        POST /schemas/ids/4/decode?subject=t-value [] => {"subject":"com.AB"}
+        PUT /mode/:.c: {"mode":"IMPORT"} => {}
+        POST /subjects/:.c:u-value/versions {"schema":$B,"id":1} => {"id":1}
+        POST /schemas/ids/1/decode?subject=u-value [] => {"subject":":.c:u-value"}
+        POST /schemas/ids/1/decode?subject=t-value [] => {"subject":"com.A"}"#,
     );
 }
 
@@ -365,8 +386,9 @@ fn a_deleted_id_of_a_context_does_not_fall_back_to_the_default_context() {
     script(
         &server,
         r#"POST /subjects/other/versions $A => {"id":1}
-        POST /subjects/:.old:s/versions $B => {"id":1}
-        POST /subjects/:.old:t/versions $B => {"id":1}
+        PUT /mode/:.old: {"mode":"IMPORT"} => {}
+        POST /subjects/:.old:s/versions {"schema":$B,"id":1} => {"id":1}
+        POST /subjects/:.old:t/versions {"schema":$B,"id":1} => {"id":1}
         DELETE /subjects/:.old:s => [1]
         DELETE /subjects/:.old:s?permanent=true => [1]
         DELETE /subjects/:.old:t => [1]
@@ -437,7 +459,8 @@ fn contexts_count_their_own_ids_and_an_import_keeps_ids() {
     script(
         &server,
         r#"POST /subjects/s/versions $A => {"id":1}
-        POST /subjects/:.c:t/versions $B => {"id":1}
+        PUT /mode/:.c:t {"mode":"IMPORT"} => {}
+        POST /subjects/:.c:t/versions {"schema":$B,"id":1} => {"id":1}
         POST /contexts/.c/subjects/s/versions $INT => {"id":2,"subject":":.c:s"}
         GET /schemas/ids/1 => {"schema":$A}
         GET /schemas/ids/2 => !40403

@@ -16,7 +16,7 @@ use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
 };
 use super::state::{Content, Document, Setting, Version};
-use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, share_ids, split};
+use super::subject::{context_of, qualify, resource, share_ids};
 use super::tasks::{Printed, Work};
 use super::topic::record_of;
 
@@ -348,12 +348,8 @@ impl<'a, F: Fs> Call<'a, F> {
                 "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
             ));
         }
-        // A lookup by topic and id prefers a copy to the default context, whose ids the plain subject may use.
-        let has_plain = state.latest(split(&new.subject).1, true).is_some();
-        let is_near = |other: &str| {
-            share_ids(other, &new.subject) || has_plain && context_of(other) == DEFAULT_CONTEXT
-        };
-        let is_free = |id| !self.has_rival(new, id, is_near);
+        // A record names no context, and any subject's id may be in any topic.
+        let is_free = |id| !self.has_rival(new, id, |_| true);
         let mut same = state.with_guid(new.guid);
         let same = same.find(|other| other.context() == context && is_free(other.id));
         let mut id = same.map_or_else(
