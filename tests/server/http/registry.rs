@@ -166,7 +166,7 @@ fn a_schema_has_one_id_in_all_subjects_and_after_a_kill() {
         POST /subjects/t-value/versions/ {"schema":$A,"references":null,"id":-1,"other":1} => {"id":1,"version":1}
         POST /subjects/t-value/versions?normalize=False $AB => {"id":2,"version":2}
         POST /subjects/a%2Fb/versions $AB => {"id":2,"version":1,"subject":"a/b"}
-        POST /subjects/t-value/versions {"schema":$INT,"version":9} => !42201 next version
+        POST /subjects/t-value/versions {"schema":$A,"version":9} => !42201 next version
         POST /subjects/t-value/versions {"schema":"{"} => !42201
         POST /subjects/t-value/versions {"schema":$A,"schemaType":"XML"} => !42201 XML
         POST /subjects/t-value/versions {"schema":$A,"ruleSet":{"domainRules":[{}]}} => !42210
@@ -269,6 +269,56 @@ fn a_version_is_deleted_in_two_steps_and_not_while_it_is_referenced() {
         POST /subjects/r/versions $B => {{"id":3,"version":2}}
         POST /subjects/other/versions $A => {{"id":1}}"#
         ),
+    );
+}
+
+#[test]
+fn a_reference_of_a_deleted_schema_never_leads_to_another_schema() {
+    let (dir, server) = start(WRITES);
+    let user = r#""schema":$USER,"references":[{"name":"R","subject":"r","version":1}]"#;
+    // The same schemas get their numbers again.
+    for id in [1, 3] {
+        script(
+            &server,
+            &format!(
+                r#"POST /subjects/r/versions $A => {{"id":{id},"version":1}}
+        POST /subjects/u/versions {{{user}}} => {{"version":1}}
+        DELETE /subjects/u => [1]
+        DELETE /subjects/u?permanent=true => [1]
+        DELETE /subjects/r => [1]
+        DELETE /subjects/r?permanent=true => [1]"#
+            ),
+        );
+    }
+    server.kill();
+    script(
+        &Server::start(&dir.path().join("data"), WRITES),
+        &format!(
+            r#"POST /subjects/r/versions $B => {{"id":5,"version":2}}
+        POST /subjects/u/versions {{{user}}} => !42201 register that first
+        POST /subjects/u/versions $INT => {{"version":1}}
+        PUT /mode?force=true {{"mode":"IMPORT"}} => {{}}
+        POST /subjects/r/versions {{"schema":$AB,"id":9,"version":1}} => !42201 next version
+        POST /subjects/v/versions {{{user},"id":2}} => !42201 register that first
+        POST /subjects/r/versions {{"schema":$A,"id":1,"version":1}} => {{"id":1}}
+        POST /subjects/v/versions {{{user},"id":2}} => {{"id":2}}"#
+        ),
+    );
+}
+
+#[test]
+fn a_schema_can_be_imported_under_its_id_with_other_whitespace() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/s/versions $SPACED => {"id":1,"schema":$A}
+        PUT /mode?force=true {"mode":"IMPORT"} => {}
+        POST /subjects/:.c:s/versions {"schema":$SPACED,"id":1} => {"id":1,"schema":$A}
+        POST /subjects/t/versions {"schema":$SPACED,"id":1} => {"id":1,"schema":$A}
+        DELETE /subjects/s => [1]
+        DELETE /subjects/s?permanent=true => [1]
+        POST /subjects/s/versions {"schema":$SPACED,"id":1} => {"id":1,"schema":$A}
+        POST /subjects/u/versions {"schema":$SPACED,"id":2} => {"id":2,"schema":$SPACED}"#,
     );
 }
 

@@ -111,7 +111,11 @@ impl<F: Fs> Call<'_, F> {
             records = self.replica.reserve(last.context(), last.id);
             for version in versions.iter().rev() {
                 let key = Key::DeletedId(subject.clone(), version.id);
-                records.push(key.record(&json!({"guid": version.guid.to_string()})));
+                let references = version.content.references.iter();
+                let targets = references.filter_map(|to| self.state.target(last.context(), to));
+                let entry = |to: &Version| json!([[*to.subject, to.number], to.guid.to_string()]);
+                let value = json!({"guid": version.guid.to_string(), "referenced": targets.map(entry).collect::<Value>()});
+                records.push(key.record(&value));
                 let key = Key::Schema(subject.clone(), version.number);
                 records.extend(self.replica.tombstones(&key));
             }

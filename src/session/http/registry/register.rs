@@ -257,20 +257,19 @@ impl<'a, F: Fs> Call<'a, F> {
         self.check_writable(&candidate.subject)?;
         let printed = self.print_candidate(&candidate)?;
         let is_import = self.state.mode(&candidate.subject) == "IMPORT";
-        // The text of an import stays as it is, because the guid depends on it. A descriptor is the exception.
-        let number = if is_import {
-            if descriptor.is_some() {
-                candidate.content.text = printed.stored;
-            }
-            let next = || self.next_number(&candidate.subject);
-            candidate.number.map_or_else(next, Ok)?
-        } else {
-            let number = self.check_next_version(&mut candidate)?;
-            candidate.content.text = candidate.text_of(&printed);
-            number
-        };
-        let (subject, content) = (candidate.subject, candidate.content);
-        let mut version = Version::new(&subject, number, 0, content.guid(), content);
+        if !is_import {
+            self.check_next_version(&mut candidate)?;
+        }
+        let (text, subject) = (candidate.text_of(&printed), candidate.subject);
+        let new = |content: Content| Version::new(&subject, 0, 0, content.guid(), content);
+        let mut version = new(candidate.content.clone());
+        // The text of an import stays as it is, because the guid depends on it, unless it is a descriptor or the id has another text.
+        let is_taken = |id| self.has_rival(&version, id, |other| share_ids(other, &subject));
+        if !is_import || descriptor.is_some() || candidate.id.is_some_and(is_taken) {
+            candidate.content.text = text;
+            version = new(candidate.content);
+        }
+        version.number = self.number_for(&version, candidate.number, is_import)?;
         version.id = if is_import {
             self.check_import(&version, candidate.id)?
         } else {
@@ -290,8 +289,8 @@ impl<'a, F: Fs> Call<'a, F> {
         }))
     }
 
-    /// The number of a new version that may follow the latest, whose metadata it inherits if it has none.
-    fn check_next_version(&mut self, candidate: &mut Candidate) -> Result<i32, Stop> {
+    /// Whether a new version may follow the latest, whose metadata it inherits if it has none.
+    fn check_next_version(&mut self, candidate: &mut Candidate) -> Result<(), Stop> {
         let (state, subject) = (self.state, named(&candidate.subject));
         if candidate.id.is_some() {
             return Err(refusal!(
@@ -305,13 +304,6 @@ impl<'a, F: Fs> Call<'a, F> {
                 .filter(|target| !target.is_deleted)
                 .ok_or_else(|| missing_reference(to))?;
         }
-        let number = self.next_number(&candidate.subject)?;
-        if candidate.number.is_some_and(|wanted| wanted != number) {
-            return Err(refusal!(
-                InvalidSchema,
-                "the next version of subject {subject} is {number}; give that, or none"
-            ));
-        }
         if let Some(latest) = state.latest(&candidate.subject, false) {
             if latest.content.rule_set.is_some() {
                 return Err(refusal!(
@@ -324,7 +316,7 @@ impl<'a, F: Fs> Call<'a, F> {
         }
         let problems = self.problems(candidate, None)?;
         if problems.is_empty() {
-            return Ok(number);
+            return Ok(());
         }
         Err(refusal!(
             Incompatible,
@@ -334,9 +326,22 @@ impl<'a, F: Fs> Call<'a, F> {
         ))
     }
 
-    fn next_number(&self, subject: &str) -> Result<i32, Stop> {
-        let last = self.state.latest(subject, true);
-        successor(last.map(|last| last.number), "version")
+    /// Skips the numbers by which a deleted schema referenced another one than `new`.
+    fn number_for(&self, new: &Version, wanted: Option<i32>, is_import: bool) -> Result<i32, Stop> {
+        let (state, subject) = (self.state, &*new.subject);
+        let next = || successor(state.latest(subject, true).map(|it| it.number), "version");
+        let mut number = wanted.filter(|_| is_import).map_or_else(next, Ok)?;
+        let former = |number| state.referenced.get(&(subject.to_owned(), number));
+        while former(number).is_some_and(|guid| *guid != new.guid.to_string()) {
+            number = successor(Some(number), "version")?;
+        }
+        if wanted.is_some_and(|wanted| wanted != number) {
+            return Err(refusal!(
+                InvalidSchema,
+                "the subject's next version is {number}; give that, or none"
+            ));
+        }
+        Ok(number)
     }
 
     /// The id that the schema has in other subjects of its context, or else a new one.

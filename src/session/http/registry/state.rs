@@ -175,6 +175,8 @@ pub(super) struct State {
     pub(super) highest_ids: BTreeMap<String, i32>,
     /// By id and subject, the schemas of versions that were deleted permanently or replaced.
     pub(super) former: BTreeMap<(i32, Rc<str>), Guid>,
+    /// The guids of the versions that permanently deleted schemas referenced. Their own guids cover only the subject and number.
+    pub(super) referenced: BTreeMap<(String, i32), String>,
     /// The contexts and ids that different schemas claim, with the one that came first.
     pub(super) conflicts: BTreeMap<(String, i32), Rc<Content>>,
     /// Of the records of all versions.

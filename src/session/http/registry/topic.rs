@@ -27,7 +27,7 @@ pub(super) enum Key {
     ClearSubject(String),
     /// Our own, by context. It outlives the schema with that id, and other registries skip it as a `NOOP`.
     HighestId(String),
-    /// Our own too, by subject. It has the guid of a permanently deleted schema, so that its id never leads to another.
+    /// Our own too, by subject. It has the guids of a permanently deleted schema and its references, so that its id never leads to another.
     DeletedId(String, i32),
 }
 
@@ -205,6 +205,8 @@ impl Replica {
                 state.raise_highest_id(context_of(&subject), id);
                 let claim = (id, subject.into());
                 state.former.extend(guid.map(|guid| (claim, guid)));
+                let targets: Option<Vec<_>> = member(value, "referenced")?;
+                state.referenced.extend(targets.unwrap_or_default());
             }
             (_, None) => {}
         }
