@@ -17,6 +17,9 @@ const VALUES_MAX: usize = 200_000;
 /// Levels of JSON, of a record, or of a comparison. An Avro record inside another takes up to five levels of JSON.
 pub(super) const NESTING_MAX: usize = 128;
 
+/// Levels of Protobuf messages below the outermost, which the library decodes.
+pub(super) const MESSAGES_MAX: usize = 100;
+
 /// A qualified Avro or Protobuf name. Each member repeats the name of its scope, so this bounds memory.
 pub(super) const NAME_BYTES_MAX: usize = 512;
 

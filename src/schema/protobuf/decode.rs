@@ -89,7 +89,7 @@ impl Printer {
     fn members(&mut self, message: &DynamicMessage, depth: usize) -> Result<(), Error> {
         limits::check_nesting(depth)?;
         let form = message.descriptor();
-        if well_known(&form) == Some("Any") {
+        if well_known(&form) == Some("Any") && message.fields().next().is_some() {
             let Any { type_url, value } = message.transcode_to().map_err(invalid)?;
             let form = packed_form(&form, &type_url)?;
             let inner = DynamicMessage::decode(form.clone(), &*value).map_err(invalid)?;

@@ -105,12 +105,14 @@ fn the_message_path_can_be_in_the_header_and_maps_are_sorted() {
     assert_says(&schema.encode(1, json, None).unwrap_err(), "no field \"m\"");
 }
 
-const ALL_FORMS: &str = r#"import "google/protobuf/any.proto"; import "google/protobuf/wrappers.proto"; import "google/protobuf/struct.proto";
+const ALL_FORMS: &str = r#"import "google/protobuf/any.proto"; import "google/protobuf/empty.proto"; import "google/protobuf/wrappers.proto"; import "google/protobuf/struct.proto";
     message M {
       double d = 1; float f = 2; google.protobuf.DoubleValue wd = 3; google.protobuf.FloatValue wf = 4; repeated float fs = 5;
       map<bool, double> ds = 6; repeated M ms = 7; google.protobuf.Any any = 8; oneof o { float x = 9; M y = 10; }
       map<int32, google.protobuf.Value> vs = 11; google.protobuf.Value v = 12; google.protobuf.Int64Value n = 13;
       int32 a = 14 [json_name = "b"]; int32 b = 15 [json_name = "c"]; optional google.protobuf.NullValue nothing = 16;
+      repeated google.protobuf.Value rv = 17; repeated google.protobuf.NullValue rn = 18; google.protobuf.Struct s = 19;
+      int64 i = 20; repeated fixed64 us = 21; map<string, sint64> is = 22; google.protobuf.ListValue l = 23;
     }"#;
 
 #[test]
@@ -165,6 +167,45 @@ fn equal_keys_with_a_map_have_equal_bytes() {
 }
 
 #[test]
+fn equal_keys_with_a_struct_have_equal_bytes() {
+    let schema = parse(Protobuf, &proto3(ALL_FORMS));
+    let members: Vec<_> = (0..30).map(|key| format!(r#""{key}":1"#)).collect();
+    for place in [r#"{"s":{#}}"#, r#"{"v":{"a":{#}}}"#, r#"{"l":[[{#}]]}"#] {
+        let json = place.replace('#', &members.join(","));
+        let encode = || schema.encode(1, &json, None).unwrap();
+        assert_eq!(encode(), encode(), "{place}");
+    }
+}
+
+#[test]
+fn a_missing_required_field_is_refused() {
+    let schema = parse(
+        Protobuf,
+        "message Q { required int32 id = 1; optional Q q = 2; }",
+    );
+    assert!(schema.encode(1, r#"{"id":0}"#, None).is_ok());
+    for json in ["{}", r#"{"id":null}"#, r#"{"id":1,"q":{}}"#] {
+        assert_says(
+            &schema.encode(1, json, None).unwrap_err(),
+            "required field id",
+        );
+    }
+}
+
+#[test]
+fn messages_are_encoded_only_as_deep_as_they_can_be_decoded() {
+    let schema = parse(Protobuf, &proto3(ALL_FORMS));
+    // Each object in a Value is a Struct, a map entry and a Value.
+    for (open, inner, deepest) in [(r#"{"y":"#, "{}", 100), (r#"{"v":"#, "true", 34)] {
+        let nested = |depth| open.repeat(depth) + inner + &"}".repeat(depth);
+        let record = schema.encode(1, &nested(deepest), None).unwrap();
+        assert_eq!(decode(&schema, &record[5..]).unwrap(), nested(deepest));
+        let refusal = schema.encode(1, &nested(deepest + 1), None).unwrap_err();
+        assert_says(&refusal, "more than 100 levels");
+    }
+}
+
+#[test]
 fn json_is_stored_as_it_is_given_or_refused() {
     let schema = parse(Protobuf, &proto3(ALL_FORMS));
     for (json, expected) in [
@@ -175,6 +216,24 @@ fn json_is_stored_as_it_is_given_or_refused() {
             r#"{"vs":{"0":null},"v":null,"nothing":null}"#,
         ),
         (r#"{"d":"-0","v":[-0.0]}"#, r#"{"d":-0.0,"v":[-0.0]}"#),
+        (r#"{"rv":null,"rn":null,"vs":null}"#, "{}"),
+        (
+            r#"{"rv":[null],"rn":[null]}"#,
+            r#"{"rv":[null],"rn":[null]}"#,
+        ),
+        (r#"{"any":{}}"#, r#"{"any":{}}"#),
+        (
+            r#"{"any":{"@type":"a/google.protobuf.Empty"}}"#,
+            r#"{"any":{"@type":"a/google.protobuf.Empty","value":{}}}"#,
+        ),
+        (
+            r#"{"s":{"":[{},[],null]},"l":[]}"#,
+            r#"{"s":{"":[{},[],null]},"l":[]}"#,
+        ),
+        (
+            r#"{"i":1e3,"us":[18446744073709551615],"is":{"01":-1}}"#,
+            r#"{"i":"1000","us":["18446744073709551615"],"is":{"01":"-1"}}"#,
+        ),
     ] {
         let record = schema.encode(1, json, None).unwrap();
         assert_eq!(decode(&schema, &record[5..]).unwrap(), expected);
@@ -197,6 +256,15 @@ fn json_is_stored_as_it_is_given_or_refused() {
         r#"{"any":{"f":1}}"#,
         r#"{"any":{"@type":"a/google.protobuf.FloatValue","value":1,"other":1}}"#,
         "[]",
+        r#"{"i":9223372036854775808}"#,
+        r#"{"i":-9223372036854775809}"#,
+        r#"{"i":9007199254740993.0}"#,
+        r#"{"n":1234567890123456789e0}"#,
+        r#"{"us":[18446744073709551616]}"#,
+        r#"{"is":{"a":9007199254740993.0}}"#,
+        r#"{"b":1,"c":2}"#,
+        r#"{"vs":{"1":1,"01":2}}"#,
+        r#"{"vs":{"0":1,"-0":2}}"#,
     ] {
         assert!(schema.encode(1, json, None).is_err(), "{json}");
     }
