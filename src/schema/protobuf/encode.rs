@@ -8,7 +8,7 @@ use prost_reflect::prost::Message as _;
 use prost_reflect::prost::encoding::{self, WireType, encode_key};
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{Any, FieldDescriptorProto};
-use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::{Value, json};
 
 use super::super::limits::{self, Error, quoted, refuse};
@@ -107,7 +107,7 @@ fn fields(
             refuse!("{name} is given under both of its names");
         }
     }
-    let mut required = form.fields().filter(|it| it.is_required());
+    let mut required = form.fields().filter(FieldDescriptor::is_required);
     if let Some(it) = required.find(|it| by_number.get(&it.number()).is_none_or(Vec::is_empty)) {
         refuse!("the required field {} is missing", it.name());
     }
