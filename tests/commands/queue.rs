@@ -147,8 +147,6 @@ fn a_record_whose_program_is_missing_blocks_no_other_and_becomes_a_dead_letter()
     for (lines, jobs) in [
         (&[missing, missing, "echo a\n"][..], "1"),
         (&[missing, missing, slow], "3"),
-        (&["echo a\n", missing], "1"),
-        (&["echo a\n", missing, missing], "1"),
     ] {
         let broker = with_jobs(&lines.concat());
         ask(&broker, "QUEUE q share.delivery.count.limit=1");
@@ -174,14 +172,30 @@ fn slow_or_many_records_whose_program_is_missing_block_no_other() {
 }
 
 #[test]
-fn once_the_command_has_run_127_is_an_ordinary_failure_whatever_it_has_read() {
+fn a_command_that_breaks_after_some_jobs_uses_up_no_record() {
     let broker = with_jobs("a\nb\nc\n");
-    ask(&broker, "QUEUE q share.delivery.count.limit=2");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
     let script = "[ $MINI_BROKER_OFFSET = 0 ] || exit 127";
-    let args = ["--exec", script, "--follow", "--count", "5"];
-    let result = ended(worker(&broker, &args));
-    let rejections = result.err.matches("127 in delivery 2, the last; rejected");
-    assert_eq!((result.code, rejections.count()), (0, 2), "{result:?}");
+    let result = ended(worker(&broker, &["--exec", script, "--follow"]));
+    assert!(
+        result.code == 1 && result.err.contains("cannot run"),
+        "{result:?}"
+    );
+    assert_eq!(ended(worker(&broker, &[])).good(), "b\nc\n");
+}
+
+#[test]
+fn a_follower_outlives_a_single_record_whose_program_is_missing() {
+    let broker = with_jobs("true\necho failing >&2; exit 127\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let mut child = worker(&broker, &["--exec", "exec sh", "--follow", "--count", "3"]);
+    assert!(told(&mut child).contains("failing"));
+    ask(&broker, "PUT t true");
+    let result = ended(child);
+    assert!(
+        result.code == 0 && result.err.contains("the last; rejected"),
+        "{result:?}"
+    );
 }
 
 #[test]

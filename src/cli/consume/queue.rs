@@ -3,7 +3,7 @@
 //! A reconnect invalidates its receipts. If a record that it is running or has completed comes back, it adopts the new receipt instead of
 //! running the job again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
@@ -43,6 +43,8 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 const KILL_DELAY: Duration = Duration::from_secs(5);
 /// With this many held records, the command is taken to be broken. Half of a partition's default locks stay free for other workers.
 const HELD_MAX: usize = 1000;
+/// How many faulty records are remembered. One that is forgotten is held again.
+const FAULTY_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct JobId {
@@ -77,7 +79,9 @@ struct Worker<'a, 'r> {
     printing: Option<Arc<Printing>>,
     /// Records whose command could not run. They stay locked, so that `TAKE` returns others.
     held: Vec<(JobId, Lease, Outcome)>,
-    /// Whether a job has ended other than with 126 or 127, which makes those ordinary failures.
+    /// Records that were held while the command ran for another. For them, 126 and 127 are ordinary failures.
+    faulty: BTreeSet<JobId>,
+    /// Whether a job has ended other than with 126 or 127.
     has_run: bool,
     terminated_at: Option<Instant>,
     signalled_at: Option<Instant>,
@@ -145,6 +149,7 @@ impl Run<'_> {
             unacknowledged: Vec::new(),
             orphans: BTreeMap::new(),
             held: Vec::new(),
+            faulty: BTreeSet::new(),
             has_run: false,
             terminated_at: None,
             signalled_at: None,
@@ -272,7 +277,7 @@ impl Worker<'_, '_> {
             match event {
                 JobEvent::Ended(outcome) => {
                     let lease = self.running.remove(&id).flatten();
-                    let outcome = self.attribute(outcome);
+                    let outcome = self.attribute(id, outcome);
                     self.complete(id, lease, outcome);
                 }
                 JobEvent::Stopped(group) => {
@@ -286,16 +291,22 @@ impl Worker<'_, '_> {
         }
     }
 
-    /// Once the command is known to run, every failure is its record's, and the held records get another attempt.
-    fn attribute(&mut self, outcome: Outcome) -> Outcome {
+    /// Only a later job that runs shows that a held record is at fault, so a command that vanishes uses up no backlog.
+    fn attribute(&mut self, id: JobId, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::Unrunnable(failure) if self.has_run => return Outcome::Failed(failure),
+            Outcome::Unrunnable(failure) if self.faulty.contains(&id) => {
+                return Outcome::Failed(failure);
+            }
             // --count counts the jobs that ran.
             Outcome::Unrunnable(_) => {
                 self.run.left = self.run.left.map(|left| left.saturating_add(1));
             }
             _ => {
                 self.has_run = true;
+                if self.faulty.len() >= FAULTY_MAX {
+                    self.faulty.clear();
+                }
+                self.faulty.extend(self.held.iter().map(|(id, ..)| *id));
                 self.unacknowledged.append(&mut self.held);
             }
         }
@@ -382,7 +393,10 @@ impl Worker<'_, '_> {
         if !self.running.is_empty() {
             return Ok(());
         }
-        self.fail_if_holding();
+        // One record says little about a command that has run, so a follower lets the next one decide.
+        if !(self.run.args.follow && self.has_run && self.held.len() == 1) {
+            self.fail_if_holding();
+        }
         if !self.run.args.follow {
             let rows = self.admin.queue(self.queue, "")?.partitions;
             let offline = self.offline.as_deref().unwrap_or_default();
