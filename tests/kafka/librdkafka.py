@@ -99,6 +99,8 @@ def runner():
         installs.install(["tar", "xzf", archive, "package/deps/librdkafka"], place)
     tests = os.path.join(source, "tests")
     if not os.path.exists(os.path.join(tests, "test-runner")):
+        if not os.path.isdir("/usr/include/rapidjson"):
+            raise installs.Unavailable("test 0098 needs RapidJSON's headers: apt-get install rapidjson-dev")
         installs.install(["bash", "./configure", "--disable-curl", "--disable-ssl", "--disable-gssapi", "--disable-optimization"], source)
         installs.install(["nice", "make", "-j1", "libs"], source)
         installs.install(["nice", "make", "-j1", "-C", "tests", "test-runner"], source)
