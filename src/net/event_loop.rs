@@ -230,7 +230,7 @@ impl<F: Fs> EventLoop<F> {
     }
 
     fn accept(&mut self, now: Now) {
-        let Some(listener) = &mut self.listener else {
+        let Some(listener) = self.listener.as_mut().filter(|it| it.is_ready()) else {
             return;
         };
         let server = &mut self.server;

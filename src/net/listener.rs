@@ -68,7 +68,7 @@ impl Listener {
     }
 
     /// Whether somebody may be waiting.
-    fn is_ready(&self) -> bool {
+    pub(super) fn is_ready(&self) -> bool {
         self.doors.iter().any(|door| door.is_ready)
     }
 
@@ -94,7 +94,7 @@ impl Listener {
         let_go: impl FnOnce() -> bool,
     ) {
         self.allowance = 0;
-        if !self.is_ready() || self.paused_until.is_some_and(|until| now < until) {
+        if self.paused_until.is_some_and(|until| now < until) {
             return;
         }
         let mut spare = self.spare_descriptors();

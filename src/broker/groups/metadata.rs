@@ -77,7 +77,9 @@ pub(in crate::broker) struct Backlog {
 
 impl Backlog {
     pub(in crate::broker) fn add(&mut self, changes: &mut Changes) {
-        while let Some((key, value)) = changes.0.pop_first() {
+        while !changes.0.is_empty()
+            && let Some((key, value)) = changes.0.pop_first()
+        {
             let overhead = 100 + key.len();
             let bytes = |value: Option<&Vec<u8>>| overhead + value.map_or(0, Vec::len);
             self.bytes += bytes(value.as_ref());
