@@ -5,6 +5,7 @@ mod browser;
 mod damage;
 mod metrics;
 pub(crate) mod registry;
+mod registry_contexts;
 mod writes;
 
 use mini_broker::storage::FsyncPolicy;
