@@ -143,21 +143,15 @@ fn a_command_that_cannot_run_stops_the_worker_and_loses_nothing() {
 
 #[test]
 fn a_record_whose_program_is_missing_blocks_no_other_and_becomes_a_dead_letter() {
-    let (missing, slow) = ("/no/such/program\n", "sleep 1.5; echo a\n");
-    for (lines, jobs) in [
-        (&[missing, missing, "echo a\n"][..], "1"),
-        (&[missing, missing, slow], "3"),
-    ] {
-        let broker = with_jobs(&lines.concat());
-        ask(&broker, "QUEUE q share.delivery.count.limit=1");
-        let args = ["--exec", "exec sh", "--dead-letter", "dead", "--jobs", jobs];
-        let result = ended(worker(&broker, &args));
-        assert_eq!((result.code, result.text().as_str()), (1, "a\n"));
-        assert!(!result.err.contains("cannot run"), "{result:?}");
-        let count = (lines.len() - 1).to_string();
-        let letters = run(&broker, &["consume", "dead", "--follow", "--count", &count]).good();
-        assert_eq!(letters, missing.repeat(lines.len() - 1));
-    }
+    let missing = "/no/such/program\n".repeat(2);
+    let broker = with_jobs(&format!("{missing}echo a\n"));
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let args = ["--exec", "exec sh", "--dead-letter", "dead"];
+    let result = ended(worker(&broker, &args));
+    assert_eq!((result.code, result.text().as_str()), (1, "a\n"));
+    assert!(!result.err.contains("cannot run"), "{result:?}");
+    let letters = run(&broker, &["consume", "dead", "--follow", "--count", "2"]).good();
+    assert_eq!(letters, missing);
 }
 
 #[test]
@@ -173,15 +167,19 @@ fn slow_or_many_records_whose_program_is_missing_block_no_other() {
 
 #[test]
 fn a_command_that_breaks_after_some_jobs_uses_up_no_record() {
-    let broker = with_jobs("a\nb\nc\n");
-    ask(&broker, "QUEUE q share.delivery.count.limit=1");
-    let script = "[ $MINI_BROKER_OFFSET = 0 ] || exit 127";
-    let result = ended(worker(&broker, &["--exec", script, "--follow"]));
-    assert!(
-        result.code == 1 && result.err.contains("cannot run"),
-        "{result:?}"
-    );
-    assert_eq!(ended(worker(&broker, &[])).good(), "b\nc\n");
+    // With two jobs, the first one starts before the others fail, and ends after them.
+    for (jobs, first) in [("1", "true"), ("2", "sleep 0.5")] {
+        let broker = with_jobs("a\nb\nc\n");
+        ask(&broker, "QUEUE q share.delivery.count.limit=1");
+        let script = format!("[ $MINI_BROKER_OFFSET = 0 ] || exit 127; {first}");
+        let args = ["--exec", &script, "--follow", "--jobs", jobs];
+        let result = ended(worker(&broker, &args));
+        assert!(
+            result.code == 1 && result.err.contains("cannot run"),
+            "{result:?}"
+        );
+        assert_eq!(ended(worker(&broker, &[])).good(), "b\nc\n");
+    }
 }
 
 #[test]

@@ -72,13 +72,13 @@ struct Worker<'a, 'r> {
     unacknowledged: Vec<(JobId, Lease, Outcome)>,
     /// Completed jobs whose lock was lost.
     orphans: BTreeMap<JobId, (Outcome, Instant)>,
-    /// With `--exec`.
-    jobs: Option<JobProcesses<JobId>>,
+    /// With `--exec`. A job's key has the time of its start.
+    jobs: Option<JobProcesses<(JobId, Instant)>>,
     signals: Option<UnixStream>,
     /// Without `--exec`.
     printing: Option<Arc<Printing>>,
-    /// Records whose command could not run. They stay locked, so that `TAKE` returns others.
-    held: Vec<(JobId, Lease, Outcome)>,
+    /// Records whose command could not run, in the order and with the time of that failure. They stay locked, so that `TAKE` returns others.
+    held: Vec<(Instant, (JobId, Lease, Outcome))>,
     /// Records that were held while the command ran for another. For them, 126 and 127 are ordinary failures.
     faulty: BTreeSet<JobId>,
     /// Whether a job has ended other than with 126 or 127.
@@ -191,8 +191,11 @@ impl Worker<'_, '_> {
 
     fn step(&mut self) -> Result<(), Error> {
         // A held record whose lock expired would use up a delivery.
-        let may_expire = !self.may_renew && self.renewed_at.elapsed() >= self.lock / 3;
-        if self.result.is_some() || self.held.len() >= HELD_MAX || may_expire {
+        let is_old = |(since, _): &(Instant, _)| since.elapsed() >= self.lock / 3;
+        let may_expire = !self.may_renew && self.held.first().is_some_and(is_old);
+        if self.signalled_at.is_some() {
+            self.release_held(self.held.len());
+        } else if self.result.is_some() || self.held.len() >= HELD_MAX || may_expire {
             self.fail_if_holding();
         }
         self.acknowledge().and(self.renew())?;
@@ -273,11 +276,11 @@ impl Worker<'_, '_> {
             Duration::ZERO
         };
         let events = self.jobs.as_mut().map(|jobs| jobs.poll(wait));
-        for (id, event) in events.unwrap_or_default() {
+        for ((id, started), event) in events.unwrap_or_default() {
             match event {
                 JobEvent::Ended(outcome) => {
                     let lease = self.running.remove(&id).flatten();
-                    let outcome = self.attribute(id, outcome);
+                    let outcome = self.attribute(id, started, outcome);
                     self.complete(id, lease, outcome);
                 }
                 JobEvent::Stopped(group) => {
@@ -291,8 +294,8 @@ impl Worker<'_, '_> {
         }
     }
 
-    /// Only a later job that runs shows that a held record is at fault, so a command that vanishes uses up no backlog.
-    fn attribute(&mut self, id: JobId, outcome: Outcome) -> Outcome {
+    /// Only a job that started later and ran shows that a held record is at fault, so a command that vanishes uses up no backlog.
+    fn attribute(&mut self, id: JobId, started: Instant, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Unrunnable(failure) if self.faulty.contains(&id) => {
                 return Outcome::Failed(failure);
@@ -306,27 +309,38 @@ impl Worker<'_, '_> {
                 if self.faulty.len() >= FAULTY_MAX {
                     self.faulty.clear();
                 }
-                self.faulty.extend(self.held.iter().map(|(id, ..)| *id));
-                self.unacknowledged.append(&mut self.held);
+                let count = self.held.partition_point(|(since, _)| *since < started);
+                let earlier = self.held.iter().take(count);
+                self.faulty.extend(earlier.map(|(_, (id, ..))| *id));
+                self.release_held(count);
             }
         }
         outcome
     }
 
+    fn release_held(&mut self, count: usize) {
+        let released = self.held.drain(..count).map(|(_, job)| job);
+        self.unacknowledged.extend(released);
+    }
+
     /// Releases the held records, if any, and blames the command for them.
     fn fail_if_holding(&mut self) {
-        if let Some((_, _, Outcome::Unrunnable(JobFailure { reason, .. }))) = self.held.last() {
+        if let Some((_, (.., Outcome::Unrunnable(JobFailure { reason, .. })))) = self.held.last() {
             let message = format!(
                 "cannot run the command of --exec ({reason}); check that it exists and is executable"
             );
             self.stop(Err(Failure::Failed(message).into()));
-            self.unacknowledged.append(&mut self.held);
+            self.release_held(self.held.len());
         }
     }
 
     fn complete(&mut self, id: JobId, lease: Option<Lease>, outcome: Outcome) {
         match (lease, outcome) {
-            (Some(lease), outcome @ Outcome::Unrunnable(_)) => self.held.push((id, lease, outcome)),
+            (Some(lease), outcome @ Outcome::Unrunnable(_)) => {
+                // It comes again if its lock was lost.
+                self.held.retain(|(_, (other, ..))| *other != id);
+                self.held.push((Instant::now(), (id, lease, outcome)));
+            }
             (Some(lease), outcome) => self.unacknowledged.push((id, lease, outcome)),
             (None, Outcome::Failed(failure) | Outcome::Unrunnable(failure)) => {
                 self.report(id, &failure.reason);
@@ -437,7 +451,8 @@ impl Worker<'_, '_> {
                 command.stderr(Stdio::piped());
             }
             let (jobs, value) = (self.jobs.as_mut(), record.value.unwrap_or_default());
-            if let Some(Err(error)) = jobs.map(|jobs| jobs.start(id, command, value)) {
+            let key = (id, Instant::now());
+            if let Some(Err(error)) = jobs.map(|jobs| jobs.start(key, command, value)) {
                 let failure = JobFailure {
                     reason: error.to_string(),
                     stderr: None,
@@ -532,7 +547,7 @@ impl Worker<'_, '_> {
         let leases = self.running.values().flatten();
         // The loss of a held record's lock shows when it is released.
         let requests: Vec<_> = leases
-            .chain(self.held.iter().map(|(_, lease, _)| lease))
+            .chain(self.held.iter().map(|(_, (_, lease, _))| lease))
             .map(|lease| format!("RENEW {} lock={}", lease.receipt, self.lock.as_millis()))
             .collect();
         let (sent_at, mut lost) = (Instant::now(), 0);
