@@ -207,6 +207,20 @@ fn a_command_that_cannot_run_stops_the_worker_before_it_has_tried_a_whole_backlo
 }
 
 #[test]
+fn a_follower_that_holds_a_record_stops_without_failing() {
+    let broker = with_jobs("true\necho failing >&2; exit 127\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let mut child = worker(&broker, &["--exec", "exec sh", "--follow"]);
+    assert!(told(&mut child).contains("failing"));
+    let script = format!("sleep 0.3; kill -s TERM {}", child.id());
+    let mut kill = std::process::Command::new("sh");
+    assert!(kill.args(["-c", &script]).status().unwrap().success());
+    let result = ended(child);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_eq!(counts(&broker), "1 0 0 0");
+}
+
+#[test]
 fn a_job_that_is_signalled_with_its_worker_keeps_its_delivery() {
     for signal in ["TERM", "INT", "HUP"] {
         let broker = with_jobs("a\n");

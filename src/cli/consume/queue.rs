@@ -248,6 +248,7 @@ impl Worker<'_, '_> {
             return;
         }
         self.stop(Ok(()));
+        self.release_held(self.held.len());
         let jobs = counted(self.running.len(), "running job");
         match self.signalled_at {
             _ if self.running.is_empty() || self.terminated_at.is_some() => {}
