@@ -27,7 +27,7 @@ macro_rules! file {
     };
 }
 
-/// All of them.
+/// All of them; the first is what `/` shows.
 static FILES: &[File] = &[
     file!("index.html", HTML),
     file!("style.css", CSS),
@@ -57,6 +57,11 @@ static FILES: &[File] = &[
     file!("topics.js", SCRIPT),
     file!("transactions.js", SCRIPT),
 ];
+
+/// What `/` shows.
+pub(super) fn index() -> Option<&'static File> {
+    FILES.first()
+}
 
 /// The file of that name.
 pub(super) fn find(name: &[u8]) -> Option<&'static File> {

@@ -159,7 +159,7 @@ fn route<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> Started<F> {
         }
         [b"api", b"clients"] => return Ok(admin::clients(context)),
         [b"api", path @ ..] => return api(path, input.query, context),
-        [b""] => files::find(b"index.html"),
+        [b""] => files::index(),
         [b"page", name] => files::find(name),
         _ => None,
     };
