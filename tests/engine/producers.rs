@@ -269,7 +269,7 @@ fn a_start_that_lacks_a_descriptor_forgets_no_producer() {
 }
 
 #[test]
-fn a_producer_that_was_idle_for_a_day_may_begin_anywhere() {
+fn a_producer_is_known_until_a_snapshot_expires_it_whatever_the_clock_shows() {
     let fs = FaultFs::new(MemFs::new());
     let mut world = start(&fs, FsyncPolicy::Always);
     FIRST.send(&mut world, NOW).unwrap();
@@ -277,8 +277,8 @@ fn a_producer_that_was_idle_for_a_day_may_begin_anywhere() {
         first: 500,
         ..FIRST
     };
-    assert!(later.send(&mut world, NOW + DAY - 1).is_err());
-    assert_eq!(later.send(&mut world, NOW + DAY).unwrap(), 3);
+    assert!(later.send(&mut world, NOW + DAY).is_err());
+    assert_eq!(FIRST.send(&mut world, NOW + DAY).unwrap(), 0);
 }
 
 /// How a history restarts the log.
