@@ -183,6 +183,28 @@ fn a_command_that_breaks_after_some_jobs_uses_up_no_record() {
 }
 
 #[test]
+fn a_job_that_fails_before_the_missing_program_blames_no_other_record() {
+    let broker = with_jobs("exit 127\nexit 65\nexit 1\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let result = ended(worker(&broker, &["--exec", "exec sh"]));
+    assert!(result.err.contains("cannot run"), "{result:?}");
+    assert_eq!(ended(worker(&broker, &[])).good(), "exit 127\n");
+}
+
+#[test]
+fn a_follower_does_not_wait_for_a_record_that_its_only_lock_holds_back() {
+    let broker = with_jobs("true\nexit 127\ntrue\n");
+    ask(&broker, "QUEUE q share.partition.max.record.locks=1");
+    let result = ended(worker(&broker, &["--exec", "exec sh", "--follow"]));
+    let advice = "raise share.partition.max.record.locks";
+    assert!(
+        result.code == 1 && result.err.contains(advice),
+        "{result:?}"
+    );
+    assert_eq!(counts(&broker), "2 0 0 0");
+}
+
+#[test]
 fn a_follower_outlives_a_single_record_whose_program_is_missing() {
     let broker = with_jobs("true\necho failing >&2; exit 127\n");
     ask(&broker, "QUEUE q share.delivery.count.limit=1");

@@ -28,6 +28,7 @@ use crate::client::{Admin, Endpoint, Error, Fetched, Lease};
 const LIMIT_CONFIG: &str = "share.delivery.count.limit";
 const RENEW_CONFIG: &str = "share.renew.acknowledge.enable";
 const LOCK_CONFIG: &str = "share.record.lock.duration.ms";
+const LOCKS_CONFIG: &str = "share.partition.max.record.locks";
 
 /// The lock duration if `QUEUE` shows none.
 const DEFAULT_LOCK: Duration = Duration::from_secs(30);
@@ -64,6 +65,8 @@ struct Worker<'a, 'r> {
     offline: Option<Vec<u32>>,
     lock: Duration,
     may_renew: bool,
+    /// Whether a held record is the only one that its partition delivers.
+    has_one_lock: bool,
     delivery_limit: u32,
     renewed_at: Instant,
     hasher: RandomState,
@@ -81,7 +84,7 @@ struct Worker<'a, 'r> {
     held: Vec<(Instant, (JobId, Lease, Outcome))>,
     /// Records that were held while the command ran for another. For them, 126 and 127 are ordinary failures.
     faulty: BTreeSet<JobId>,
-    /// Whether a job has ended other than with 126 or 127.
+    /// Whether a job has succeeded.
     has_run: bool,
     terminated_at: Option<Instant>,
     signalled_at: Option<Instant>,
@@ -142,6 +145,7 @@ impl Run<'_> {
             offline: None,
             lock,
             may_renew: info.config(RENEW_CONFIG).unwrap_or(true),
+            has_one_lock: info.config(LOCKS_CONFIG) == Some(1),
             delivery_limit: info.config(LIMIT_CONFIG).unwrap_or(u32::MAX),
             renewed_at: Instant::now(),
             hasher: RandomState::new(),
@@ -295,7 +299,7 @@ impl Worker<'_, '_> {
         }
     }
 
-    /// Only a job that started later and ran shows that a held record is at fault, so a command that vanishes uses up no backlog.
+    /// Only a job that started later and succeeded shows that a held record is at fault, so a command that vanishes uses up no backlog.
     fn attribute(&mut self, id: JobId, started: Instant, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Unrunnable(failure) if self.faulty.contains(&id) => {
@@ -305,7 +309,7 @@ impl Worker<'_, '_> {
             Outcome::Unrunnable(_) => {
                 self.run.left = self.run.left.map(|left| left.saturating_add(1));
             }
-            _ => {
+            Outcome::Done => {
                 self.has_run = true;
                 if self.faulty.len() >= FAULTY_MAX {
                     self.faulty.clear();
@@ -315,6 +319,8 @@ impl Worker<'_, '_> {
                 self.faulty.extend(earlier.map(|(_, (id, ..))| *id));
                 self.release_held(count);
             }
+            // A script can fail before it reaches the missing program.
+            _ => {}
         }
         outcome
     }
@@ -327,9 +333,13 @@ impl Worker<'_, '_> {
     /// Releases the held records, if any, and blames the command for them.
     fn fail_if_holding(&mut self) {
         if let Some((_, (.., Outcome::Unrunnable(JobFailure { reason, .. })))) = self.held.last() {
-            let message = format!(
+            let mut message = format!(
                 "cannot run the command of --exec ({reason}); check that it exists and is executable"
             );
+            if self.has_one_lock {
+                message += ". If only this record is at fault, raise ";
+                message += LOCKS_CONFIG;
+            }
             self.stop(Err(Failure::Failed(message).into()));
             self.release_held(self.held.len());
         }
@@ -409,7 +419,7 @@ impl Worker<'_, '_> {
             return Ok(());
         }
         // One record says little about a command that has run, so a follower lets the next one decide.
-        if !(self.run.args.follow && self.has_run && self.held.len() == 1) {
+        if self.has_one_lock || !(self.run.args.follow && self.has_run && self.held.len() == 1) {
             self.fail_if_holding();
         }
         if !self.run.args.follow {
