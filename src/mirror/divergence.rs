@@ -273,14 +273,14 @@ impl Session<'_> {
             let mut history = placement.history;
             let read_end = history.last_read.map_or(cursor.position, |read| read.end);
             let is_deleted = read_end <= cursor.source_start && cursor.position <= end;
-            if !history.has_diverged && (is_deleted || unchanged.get(partition) == Some(&true)) {
-                continue;
+            history.was_compacted |= cursor.plan.is_compacted();
+            if history.has_diverged || !(is_deleted || unchanged.get(partition) == Some(&true)) {
+                // Version 0.3.0 did not look for gaps.
+                history.may_lack_tombstones |= history.last_read.is_none()
+                    && cursor.target_end > 0
+                    && cursor.plan.source_settings.is_compacted();
+                failures.note(comparison.check_continuity(&mut history))?;
             }
-            // Version 0.3.0 did not look for gaps.
-            history.may_lack_tombstones |= history.last_read.is_none()
-                && cursor.target_end > 0
-                && cursor.plan.source_settings.is_compacted();
-            failures.note(comparison.check_continuity(&mut history))?;
             entries.extend(placement.history_entries(&cursor.target, history));
         }
         self.state.journal.append(&mut self.target, entries)?;

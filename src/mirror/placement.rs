@@ -103,6 +103,8 @@ pub(super) struct History {
     pub(super) has_diverged: bool,
     /// The source removed offsets of a compacted topic before they were read, and the keys have not been found equal since.
     pub(super) may_lack_tombstones: bool,
+    /// A run has seen a compacting policy on either side, so the copy may lack records under today's policy.
+    pub(super) was_compacted: bool,
     /// The first and last source offset of the records whose keys were reported as deleted. Later retention does not excuse them.
     pub(super) deleted_keys: Option<(i64, i64)>,
 }

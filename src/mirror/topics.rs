@@ -258,10 +258,14 @@ impl Session<'_> {
             self.report_gaps(source, copy_start)?;
         }
         let ends = self.source.offsets(&sources, Bound::End)?;
-        let mut failures = Failures::default();
+        let (mut failures, mut compacted) = (Failures::default(), Vec::new());
         for ((source, cursor), end) in self.cursors.iter().zip(ends) {
             let placement = self.state.journal.placements.get(&cursor.target);
-            if placement.is_some_and(|copy| copy.history.skipped_end > cursor.source_start) {
+            let history = placement.map(|copy| copy.history).unwrap_or_default();
+            if history.was_compacted && !cursor.plan.source_settings.is_compacted() {
+                compacted.push(source.clone());
+            }
+            if history.skipped_end > cursor.source_start {
                 self.state.fail(format!(
                     "the mirror has skipped records of {source}; --verify names those that the source still has"
                 ));
@@ -278,13 +282,8 @@ impl Session<'_> {
             }
         }
         failures.into_result()?;
-        for source in &sources {
-            let plan = self.cursors.get(source).map(|cursor| &cursor.plan);
-            // Once the copy has the source's policy, nothing shows that compaction may have removed records.
-            if plan.is_some_and(|plan| plan.is_compacted() && !plan.source_settings.is_compacted())
-            {
-                self.verify_partition(source, &mut None)?;
-            }
+        for source in &compacted {
+            self.verify_partition(source, &mut None)?;
         }
         for cursor in self
             .cursors

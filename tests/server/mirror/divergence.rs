@@ -229,6 +229,12 @@ fn verify_and_finish_fail_for_records_that_only_the_target_has_compacted() {
     for flags in ["--verify", "--finish", "--finish"] {
         pair.mirror(flags).fails_with("offset 0 of t/0 is missing");
     }
+    run(
+        &pair.target,
+        "topics alter t --config cleanup.policy=delete",
+    );
+    pair.mirror("--finish")
+        .fails_with("offset 0 of t/0 is missing");
 }
 
 #[test]
