@@ -2,13 +2,12 @@
 
 use crate::api::word::group_name;
 use crate::api::{
-    Consume, OffsetSpec, PartitionKey, Request, RequestError, Response, SCHEMAS_TOPIC, TailFrom,
-    Target, invalid_request,
+    Consume, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
 };
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use crate::auth::Resource::{Cluster, Group, OwnSchemas, Topic};
+use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Activity, Broker, ConsumeId, Outcome, Resumed};
 use crate::fs::Fs;
@@ -45,7 +44,7 @@ impl<F: Fs> Caller<'_, F> {
 
     fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
         let (reader, now) = (self.reader(), self.now());
-        let refusal = self.schemas_refusal(request);
+        let refusal = self.general().store.schemas_refusal(request);
         let broker = self.authorize_request(request)?;
         let handled = refusal.map_or_else(|| broker.handle_for(reader, request, now), Err);
         let mut outcome = broker.store.counted(handled)?;
@@ -196,24 +195,6 @@ impl<F: Fs> Caller<'_, F> {
                 Ok(self.own_state())
             }
         }
-    }
-
-    /// Refuses to delete the records of the built-in registry, which would give their ids to other schemas.
-    fn schemas_refusal(&self, request: &Request<'_>) -> Option<RequestError> {
-        let store = &self.general().store;
-        let is_own = |topic| self.classify(Topic(topic)) == OwnSchemas;
-        let log = || store.log(*store.partition_keys(SCHEMAS_TOPIC).first()?);
-        let is_empty = || log().is_none_or(|log| !log.is_offline() && log.log_end_offset() == 0);
-        let is_in_use = |topic| is_own(topic) && store.reserves_schemas && !is_empty();
-        let deletes = |it: &(&str, &str)| it.0 == "cleanup.policy" && it.1 != "compact";
-        let is_refused = match request {
-            Request::Trim(target, _) => is_own(target.topic),
-            Request::Delete(topic) => is_in_use(topic),
-            Request::Alter { topic, configs } => is_in_use(topic) && configs.iter().any(deletes),
-            _ => false,
-        };
-        let message = "_schemas cannot be trimmed, deleted or given another cleanup.policy, because its ids would be given to other schemas; delete subjects in the registry instead, or start the broker without --http-writes to delete the topic";
-        is_refused.then(|| invalid_request(message))
     }
 
     fn omit_hidden(&self, request: &Request<'_>, response: &mut Response) {

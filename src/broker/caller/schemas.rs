@@ -106,11 +106,12 @@ impl<F: Fs> Caller<'_, F> {
                 .create_topic(None, TARGET.topic, Some(1), &CONFIGS, now)?;
             return Ok(None);
         };
-        if log.config().cleanup.deletes()
-            || self.general().store.partition_count(TARGET.topic) != Some(1)
-        {
+        let (_, topic) = self.general().store.find_topic(TARGET.topic)?;
+        // An inherited policy would change with the broker's default.
+        let is_policy = |(name, value): (&str, String)| (name, &*value) == CONFIGS[0];
+        if !topic.overrides.iter().any(is_policy) || topic.partition_count() != 1 {
             return unavailable(
-                "_schemas needs one partition and cleanup.policy=compact; alter the topic, or delete it if it is empty",
+                "_schemas needs one partition and its own cleanup.policy=compact; alter the topic, or delete it if it is empty",
             );
         }
         if log.log_end_offset() != offset {

@@ -1,7 +1,7 @@
 //! Topics, their settings, and facts about the broker.
 
 use super::Caller;
-use crate::api::{Now, PartitionFigures, RequestError, Target, Times, TopicSummary};
+use crate::api::{Now, PartitionFigures, Request, RequestError, Target, Times, TopicSummary};
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use crate::auth::Resource::{Cluster, Topic};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
@@ -128,9 +128,11 @@ impl<F: Fs> Caller<'_, F> {
         topic: &[u8],
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
-        self.view(AlterConfigs, Topic(topic))?
-            .store
-            .check_alter(topic, configs)
+        let store = &self.view(AlterConfigs, Topic(topic))?.store;
+        store.check_alter(topic, configs)?;
+        let configs = configs.to_vec();
+        let refusal = store.schemas_refusal(&Request::Alter { topic, configs });
+        refusal.map_or(Ok(()), Err)
     }
 
     pub(crate) fn create_aside(

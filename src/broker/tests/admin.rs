@@ -277,3 +277,18 @@ fn a_record_without_a_key_creates_no_topic_that_would_be_compacted() {
     rig.alter("a", &[("cleanup.policy", "delete")]);
     rig.append("a", None, "x").unwrap();
 }
+
+#[test]
+fn validating_a_change_of_the_schemas_topic_gives_the_refusal_of_the_change() {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    rig.broker.reserve_schemas(true);
+    rig.create("_schemas", 1, &[("cleanup.policy", "compact")]);
+    rig.put_keyed("_schemas/0", "key", Some("value"));
+    let mut identity = crate::broker::Identity::new(ConnectionId(0), "".into());
+    let mut gate = rig.broker.gate(rig.now());
+    let caller = gate.caller(&mut identity);
+    let check = |policy| caller.check_alter(b"_schemas", &[("cleanup.policy", policy)]);
+    check("compact").unwrap();
+    let refusal = check("delete").unwrap_err();
+    assert!(refusal.message.contains("another cleanup.policy"));
+}

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{
-    ConnectionId, ErrorCode, Now, PartitionKey, Payload, RequestError, Verdict, counted,
-    invalid_request,
+    ConnectionId, ErrorCode, Now, PartitionKey, Payload, Request, RequestError, Target, Verdict,
+    counted, invalid_request,
 };
 use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::store::Store;
@@ -413,6 +413,25 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn owns_schemas(&self) -> bool {
         self.topic_uuid(SCHEMAS_TOPIC.as_bytes())
             .map_or(self.reserves_schemas, |id| id.starts_with(OWN_SCHEMAS_TAG))
+    }
+
+    /// Refuses to delete records to which the built-in registry may have added, because it would give their ids to other schemas.
+    pub(in crate::broker) fn schemas_refusal(&self, request: &Request<'_>) -> Option<RequestError> {
+        let is_schemas = |topic| topic == SCHEMAS_TOPIC.as_bytes();
+        let log = || self.log(*self.partition_keys(SCHEMAS_TOPIC).first()?);
+        let is_empty = || log().is_none_or(|log| !log.is_offline() && log.log_end_offset() == 0);
+        let is_in_use = |topic| is_schemas(topic) && self.reserves_schemas && !is_empty();
+        let deletes = |it: &(&str, &str)| it.0 == "cleanup.policy" && it.1 != "compact";
+        let is_refused = match request {
+            Request::Trim(Target { topic, .. }, _) => {
+                is_in_use(*topic) || is_schemas(*topic) && self.owns_schemas()
+            }
+            Request::Delete(topic) => is_in_use(topic),
+            Request::Alter { topic, configs } => is_in_use(topic) && configs.iter().any(deletes),
+            _ => false,
+        };
+        let message = "_schemas cannot be trimmed, deleted or given another cleanup.policy, because its ids would be given to other schemas; delete subjects in the registry instead, or start the broker without --http-writes to delete the topic";
+        is_refused.then(|| invalid_request(message))
     }
 }
 

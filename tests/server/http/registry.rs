@@ -433,17 +433,23 @@ fn records_of_other_registries_are_applied_and_deleted_in_their_spelling() {
 }
 
 #[test]
-fn the_topic_of_an_external_registry_can_be_altered_and_deleted() {
+fn the_topic_of_an_external_registry_can_be_deleted_unless_this_one_may_add_to_it() {
     let (dir, server) = start(&[]);
     let record = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"id":1,"schema":$A}"#;
     append(dir.path(), &server, record);
+    let altered = server.client().ask("ALTER _schemas cleanup.policy=default");
+    assert!(altered.starts_with("OK"), "{altered}");
     server.stop();
-    let server = Server::start(&dir.path().join("data"), WRITES);
-    server.client().ask("ALTER _schemas cleanup.policy=delete");
-    script(
-        &server,
-        "POST /subjects/new/versions $B => !503 cleanup.policy=compact",
-    );
+    let flags = [WRITES, &["--config", "cleanup.policy=compact"]].concat();
+    let server = Server::start(&dir.path().join("data"), &flags);
+    let register = "POST /subjects/new/versions $B =>";
+    script(&server, &format!("{register} !503 cleanup.policy=compact"));
+    server.client().ask("ALTER _schemas cleanup.policy=compact");
+    script(&server, &format!(r#"{register} {{"id":2}}"#));
+    let refusal = server.client().ask("DELETE _schemas");
+    assert!(refusal.contains("without --http-writes"), "{refusal}");
+    server.stop();
+    let server = Server::start(&dir.path().join("data"), &[]);
     server.client().ask("DELETE _schemas");
     script(&server, "GET /subjects => []");
 }
