@@ -173,3 +173,47 @@ fn contexts_count_their_own_ids_and_an_import_keeps_ids() {
         GET /subjects/new/metadata?key=v&value=1 => {"id":8,"metadata":{"properties":{"v":"1"}}}"#,
     );
 }
+
+#[test]
+fn an_import_changes_the_meaning_of_stored_records_only_by_force() {
+    let (dir, server) = start(WRITES);
+    script(&server, r#"POST /subjects/com.A/versions $A => {"id":1}"#);
+    run(
+        dir.path(),
+        &server,
+        "produce t --schema com.A",
+        r#"{"a":1}"#,
+    );
+    script(
+        &server,
+        r#"PUT /mode/:.c: {"mode":"IMPORT"} => {}
+        POST /subjects/:.c:t-value/versions {"schema":$B,"id":1} => !42205 force=true
+        POST /schemas/ids/1/decode?subject=t-value [] => {"subject":"com.A"}
+        POST /subjects/:.c:t-value/versions {"schema":$INT,"id":2} => {"id":2}
+        POST /subjects/:.c:t-value/versions?force=true {"schema":$B,"id":1} => {"id":1}"#,
+    );
+}
+
+#[test]
+fn the_guid_and_id_of_a_deleted_schema_do_not_lead_to_its_text_with_another_reference() {
+    let user = r#""schema":$USER,"references":[{"name":"R","subject":"r","version":1}]"#;
+    for (referenced, expected) in [("$B", "!40403 to another schema"), ("$A", "{}")] {
+        let (_dir, server) = start(WRITES);
+        script(
+            &server,
+            &format!(
+                r#"POST /subjects/r/versions $A => {{"id":1}}
+                POST /subjects/t/versions {{{user}}} => {{"id":2}}
+                DELETE /subjects/t => [1]
+                DELETE /subjects/t?permanent=true => [1]
+                POST /subjects/:.c:r/versions {referenced} => {{}}
+                POST /subjects/:.c:t/versions {{{user}}} => {{}}"#
+            ),
+        );
+        let (_, shown) = call(&server, "", "GET /subjects/:.c:t/versions/1", "");
+        assert_eq!(shown["id"] == 2, referenced == "$A");
+        let guid = shown["guid"].as_str().unwrap();
+        let decode = format!("POST /schemas/guids/{guid}/decode [] => {expected}");
+        script(&server, &decode);
+    }
+}

@@ -12,7 +12,7 @@ use crate::auth::Operation;
 use crate::broker::{Caller, SchemaRecord};
 use crate::fs::Fs;
 use crate::protocol::http::Method;
-use crate::schema::{self, IMPORTS_MAX, Language};
+use crate::schema::{self, Guid, IMPORTS_MAX, Language};
 
 use super::state::{Content, Reference, State, Version};
 use super::subject::{context_of, qualify, resource, split};
@@ -346,12 +346,25 @@ impl<'a, F: Fs> Call<'a, F> {
         a.content != b.content || a.context() != b.context() && source(a) != source(b)
     }
 
+    /// As [`Self::differ`], for a version of `subject` that is deleted permanently. Only the guids of its direct references are known.
+    pub(super) fn differed(&self, subject: &str, guid: Guid, of: &Version) -> bool {
+        let context = context_of(subject);
+        let is_same = |to: &Reference| {
+            let key = (qualify(context, &to.subject), to.version);
+            self.state.target(of.context(), to).is_some_and(|now| {
+                now.content.references.is_empty()
+                    && self.state.referenced.get(&key) == Some(&now.guid.to_string())
+            })
+        };
+        guid != of.guid || context != of.context() && !of.content.references.iter().all(is_same)
+    }
+
     /// Whether another schema than that of the version has or had the id, in one of the subjects that `counts` selects.
     pub(super) fn has_rival(&self, of: &Version, id: i32, counts: impl Fn(&str) -> bool) -> bool {
         let former = self.state.former.range((id, Rc::from(""))..);
         let mut former = former.take_while(|(claim, _)| claim.0 == id);
         let mut present = self.state.with_id(id);
-        former.any(|((_, subject), guid)| *guid != of.guid && counts(subject))
+        former.any(|((_, subject), guid)| counts(subject) && self.differed(subject, *guid, of))
             || present.any(|other| counts(&other.subject) && self.differ(other, of))
     }
 

@@ -179,7 +179,11 @@ impl<'a, F: Fs> Call<'a, F> {
         };
         let version = users().find(|user| self.sees(&user.subject));
         let version = version.ok_or_else(|| self.not_found(text, users().next()))?;
-        if self.is_for_decoder(rest) && users().any(|other| self.differ(other, version)) {
+        let mut former = state.former.iter().filter(|it| *it.1 == version.guid);
+        if self.is_for_decoder(rest)
+            && (users().any(|other| self.differ(other, version))
+                || former.any(|((_, subject), guid)| self.differed(subject, *guid, version)))
+        {
             return Err(ambiguous(version.guid));
         } else if rest != ["ids"] {
             return self.show(version, rest);

@@ -16,7 +16,7 @@ use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
 };
 use super::state::{Content, Document, Setting, Version};
-use super::subject::{context_of, qualify, resource, share_ids};
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, share_ids};
 use super::tasks::{Printed, Work};
 use super::topic::record_of;
 
@@ -384,6 +384,13 @@ impl<'a, F: Fs> Call<'a, F> {
                 "id {id} belongs or belonged to another schema in this context or for this topic; import into a new context, under the name of a new topic, as in :.name:TOPIC-value"
             ));
         }
+        let is_default = |other: &str| context_of(other) == DEFAULT_CONTEXT;
+        if !self.flag("force") && self.has_rival(new, id, is_default) && self.has_records(new) {
+            return Err(refusal!(
+                NotPermitted,
+                "id {id} has another schema in the default context, and the topic of {subject} has records that would change their meaning; add force=true if they come from the imported registry"
+            ));
+        }
         let replaced = self.state.version(&new.subject, number);
         if replaced.is_some_and(|other| other.id != id) {
             return Err(refusal!(
@@ -392,6 +399,13 @@ impl<'a, F: Fs> Call<'a, F> {
             ));
         }
         Ok(id)
+    }
+
+    fn has_records(&self, of: &Version) -> bool {
+        let topic = String::from_utf8_lossy(resource(&of.subject).name());
+        let partitions = self.caller.partitions_from(&topic, 0);
+        let mut own = partitions.take_while(|(name, _)| *name == topic);
+        own.any(|(_, figures)| figures.info.latest > figures.info.earliest)
     }
 }
 
