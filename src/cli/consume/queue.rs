@@ -65,8 +65,8 @@ struct Worker<'a, 'r> {
     offline: Option<Vec<u32>>,
     lock: Duration,
     may_renew: bool,
-    /// Whether a held record is the only one that its partition delivers.
-    has_one_lock: bool,
+    /// With this many held records, a partition delivers no others.
+    locks_max: usize,
     delivery_limit: u32,
     renewed_at: Instant,
     hasher: RandomState,
@@ -145,7 +145,7 @@ impl Run<'_> {
             offline: None,
             lock,
             may_renew: info.config(RENEW_CONFIG).unwrap_or(true),
-            has_one_lock: info.config(LOCKS_CONFIG) == Some(1),
+            locks_max: info.config(LOCKS_CONFIG).unwrap_or(usize::MAX),
             delivery_limit: info.config(LIMIT_CONFIG).unwrap_or(u32::MAX),
             renewed_at: Instant::now(),
             hasher: RandomState::new(),
@@ -336,8 +336,8 @@ impl Worker<'_, '_> {
             let mut message = format!(
                 "cannot run the command of --exec ({reason}); check that it exists and is executable"
             );
-            if self.has_one_lock {
-                message += ". If only this record is at fault, raise ";
+            if self.held.len() >= self.locks_max {
+                message += ". If only these records are at fault, raise ";
                 message += LOCKS_CONFIG;
             }
             self.stop(Err(Failure::Failed(message).into()));
@@ -419,7 +419,7 @@ impl Worker<'_, '_> {
             return Ok(());
         }
         // One record says little about a command that has run, so a follower lets the next one decide.
-        if self.has_one_lock || !(self.run.args.follow && self.has_run && self.held.len() == 1) {
+        if self.locks_max == 1 || !(self.run.args.follow && self.has_run && self.held.len() == 1) {
             self.fail_if_holding();
         }
         if !self.run.args.follow {
