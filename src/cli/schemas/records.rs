@@ -24,8 +24,8 @@ pub(crate) type Decoded = Option<Result<(i32, String), String>>;
 
 pub(crate) struct Decoder {
     endpoint: Endpoint,
-    /// Keys and values have different subjects, which may be in different contexts.
-    schemas: HashMap<(&'static str, SchemaId), (Instant, Loaded)>,
+    /// By subject too, because each may be in another context.
+    schemas: HashMap<(String, SchemaId), (Instant, Loaded)>,
 }
 
 impl Decoder {
@@ -44,17 +44,22 @@ impl Decoder {
             "key" => (record.key, KEY_HEADER),
             _ => (record.value, VALUE_HEADER),
         };
-        let header = record.headers().filter(|each| each.0 == header.as_bytes());
-        let header = header.last().and_then(|(_, value)| value);
-        let Some(framed) = bytes.and_then(|bytes| Framed::of(bytes, header)) else {
+        let last = |name: &str| {
+            let named = record.headers().filter(|each| each.0 == name.as_bytes());
+            named.last().and_then(|(_, value)| value)
+        };
+        let Some(framed) = bytes.and_then(|bytes| Framed::of(bytes, last(header))) else {
             let is_plain = part == "key" || bytes.is_none();
             return Ok((!is_plain).then(|| Err("it has no schema id".to_owned())));
         };
-        let key = (part, framed.id);
+        // A dead letter has the schemas of its original topic.
+        let original = last("__dlq.errors.topic").and_then(|name| str::from_utf8(name).ok());
+        let subject = format!("{}-{part}", original.unwrap_or(record.topic));
+        let key = (subject, framed.id);
         let is_fresh =
             |(since, found): &(Instant, Loaded)| found.is_ok() || since.elapsed() < RETRY;
         if !self.schemas.get(&key).is_some_and(is_fresh) {
-            let query = format!("unambiguous=true&subject={}-{part}", escaped(record.topic));
+            let query = format!("unambiguous=true&subject={}", escaped(&key.0));
             let path = match framed.id {
                 SchemaId::Id(id) => format!("/schemas/ids/{id}?{query}"),
                 SchemaId::Guid(guid) => format!("/schemas/guids/{guid}?{query}"),
@@ -63,7 +68,7 @@ impl Decoder {
                 self.schemas.clear();
             }
             let schema = load(&self.endpoint, &path)?;
-            self.schemas.insert(key, (Instant::now(), schema));
+            self.schemas.insert(key.clone(), (Instant::now(), schema));
         }
         Ok(self.schemas.get(&key).map(|(_, schema)| {
             let (id, schema) = schema.as_ref().map_err(String::clone)?;

@@ -190,6 +190,8 @@ fn an_import_changes_the_meaning_of_stored_records_only_by_force() {
         POST /subjects/:.c:t-value/versions {"schema":$B,"id":1} => !42205 force=true
         POST /schemas/ids/1/decode?subject=t-value [] => {"subject":"com.A"}
         POST /subjects/:.c:t-value/versions {"schema":$INT,"id":2} => {"id":2}
+        PUT /mode/:.d: {"mode":"IMPORT"} => {}
+        POST /subjects/:.d:t-value/versions {"schema":$B,"id":2} => !42205 force=true
         POST /subjects/:.c:t-value/versions?force=true {"schema":$B,"id":1} => {"id":1}"#,
     );
 }
@@ -216,4 +218,22 @@ fn the_guid_and_id_of_a_deleted_schema_do_not_lead_to_its_text_with_another_refe
         let decode = format!("POST /schemas/guids/{guid}/decode [] => {expected}");
         script(&server, &decode);
     }
+}
+
+#[test]
+fn a_dead_letter_is_decoded_with_the_schemas_of_its_original_topic() {
+    let (dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/u-value/versions $A => {"id":1}
+        PUT /mode/:.c: {"mode":"IMPORT"} => {}
+        POST /subjects/:.c:t-value/versions {"schema":$B,"id":1} => {"id":1}"#,
+    );
+    let letter = |topic| {
+        format!(r#"{{"value_base64":"AAAAAAEC","headers":[["__dlq.errors.topic","{topic}"]]}}"#)
+    };
+    let letters = ["t", "u"].map(letter).join("\n");
+    run(dir.path(), &server, "produce dead --json", &letters);
+    let decoded = run(dir.path(), &server, "consume dead --decode", "");
+    assert_eq!(decoded, "{\"b\":1}\n{\"a\":1}\n");
 }

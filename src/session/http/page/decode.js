@@ -37,15 +37,18 @@ function framed(/** @type {string} */ topic, /** @type {LogRecord[]} */ records)
   /** @type {Map<string, Item[]>} */
   const groups = new Map();
   for (const record of records) {
+    const last = (/** @type {string} */ wanted) => record.headers?.findLast((/** @type {string[]} */ [name]) => name === wanted);
+    // A dead letter has the schemas of its original topic.
+    const original = encodeURIComponent(last('__dlq.errors.topic')?.[1] ?? topic);
     for (const part of ['key', 'value']) {
-      const named = record.headers?.findLast((/** @type {string[]} */ [name]) => name === `__${part}_schema_id`);
+      const named = last(`__${part}_schema_id`);
       const header = named ? asBase64(named[1], named[2]) : null;
       const isPlain = header === null && record[part]?.charCodeAt(0) > 1;
       const bytes = isPlain ? null : asBase64(record[part], record[`${part}_base64`]);
       const path = bytes !== null && pathOf(header ?? bytes);
       if (!path) continue;
       const item = { record, part, bytes, header };
-      const url = `schemas/${path}/decode?subject=${topic}-${part}`;
+      const url = `schemas/${path}/decode?subject=${original}-${part}`;
       if (record[`${part}_bytes`]) keep(item, { error: 'it is longer than 64 KiB; use mini-broker consume --decode' });
       else groups.set(url, [...groups.get(url) ?? [], item]);
     }

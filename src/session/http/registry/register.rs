@@ -16,7 +16,7 @@ use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
 };
 use super::state::{Content, Document, Setting, Version};
-use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, share_ids};
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, share_ids, split};
 use super::tasks::{Printed, Work};
 use super::topic::record_of;
 
@@ -384,11 +384,12 @@ impl<'a, F: Fs> Call<'a, F> {
                 "id {id} belongs or belonged to another schema in this context or for this topic; import into a new context, under the name of a new topic, as in :.name:TOPIC-value"
             ));
         }
-        let is_default = |other: &str| context_of(other) == DEFAULT_CONTEXT;
-        if !self.flag("force") && self.has_rival(new, id, is_default) && self.has_records(new) {
+        let name = split(&new.subject).1;
+        let counts = |other: &str| context_of(other) == DEFAULT_CONTEXT || split(other).1 == name;
+        if !self.flag("force") && self.has_rival(new, id, counts) && self.has_records(new) {
             return Err(refusal!(
                 NotPermitted,
-                "id {id} has another schema in the default context, and the topic of {subject} has records that would change their meaning; add force=true if they come from the imported registry"
+                "id {id} has another schema in another context, and the topic of {subject} has records that would change their meaning; add force=true if they come from the imported registry"
             ));
         }
         let replaced = self.state.version(&new.subject, number);
