@@ -118,9 +118,10 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn check_partitions(&self, topic: &[u8], count: u32) -> Result<(), RequestError> {
-        self.view(Alter, Topic(topic))?
-            .store
-            .check_partitions(topic, count)
+        let store = &self.view(Alter, Topic(topic))?.store;
+        store.check_partitions(topic, count)?;
+        let refusal = store.schemas_refusal(&Request::Partitions(topic, count));
+        refusal.map_or(Ok(()), Err)
     }
 
     pub(crate) fn check_alter(

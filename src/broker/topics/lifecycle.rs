@@ -426,11 +426,11 @@ impl<F: Fs> Store<F> {
             Request::Trim(Target { topic, .. }, _) => {
                 is_in_use(*topic) || is_schemas(*topic) && self.owns_schemas()
             }
-            Request::Delete(topic) => is_in_use(topic),
+            Request::Delete(topic) | Request::Partitions(topic, _) => is_in_use(topic),
             Request::Alter { topic, configs } => is_in_use(topic) && configs.iter().any(deletes),
             _ => false,
         };
-        let message = "_schemas cannot be trimmed, deleted or given another cleanup.policy, because its ids would be given to other schemas; delete subjects in the registry instead, or start the broker without --http-writes to delete the topic";
+        let message = "_schemas cannot be trimmed, deleted, or given more partitions or another cleanup.policy, because the registry would lose its ids; delete subjects in the registry instead, or start the broker without --http-writes to delete the topic";
         is_refused.then(|| invalid_request(message))
     }
 }

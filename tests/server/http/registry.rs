@@ -333,6 +333,7 @@ fn the_topic_loses_its_records_only_while_the_registry_is_read_only() {
     let server = Server::start(&dir.path().join("data"), WRITES);
     for command in [
         "topics delete _schemas",
+        "topics alter _schemas --partitions 2",
         "topics alter _schemas --config cleanup.policy=compact,delete",
     ] {
         let refusal = run(dir.path(), &server, command, "");
