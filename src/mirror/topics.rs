@@ -36,7 +36,7 @@ impl TopicPlan {
 }
 
 /// The state of a schema registry. Its copy gives the target the same ids.
-const SCHEMAS: &str = "_schemas";
+pub(super) const SCHEMAS: &str = "_schemas";
 
 pub(super) fn foreign_records(partition: &Partition) -> Error {
     let fatal = |advice| {

@@ -176,3 +176,13 @@ fn schemas_move_with_their_ids_and_never_into_another_registry() {
     assert!(!other.client().ask("READ t 0").starts_with("OK 1"));
     mirror(&source, &other, "--prefix copy.").wait_for_message("does not get the source's schemas");
 }
+
+#[test]
+fn a_registry_that_has_lost_its_ids_is_not_copied_silently() {
+    let pair = Pair::start();
+    produce(&pair.source, "_schemas", 0..1);
+    run(&pair.source, "topics trim _schemas --before latest");
+    for flags in ["", "--finish"] {
+        pair.mirror(flags).fails_with("first records of _schemas");
+    }
+}
