@@ -235,6 +235,10 @@ fn log_builder(level: log::LevelFilter) -> env_logger::Builder {
     let environment = env_logger::Env::default().default_filter_or(level.as_str());
     let mut builder = env_logger::Builder::from_env(environment);
     builder.target(env_logger::Target::Pipe(Box::new(stdio::stderr())));
+    builder.format(|out, record| {
+        let line = stderr::log_line(record.level(), record.target(), &record.args().to_string());
+        out.write_all(line.as_bytes())
+    });
     builder
 }
 

@@ -56,15 +56,22 @@ fn json_line(level: Level, target: &str, message: &str) -> String {
     format!("{}\n", String::from_utf8_lossy(&line))
 }
 
+/// An entry in the format of this process's log. Further lines of a text entry are indented, so that none can pass for another entry.
+pub(super) fn log_line(level: Level, target: &str, message: &str) -> String {
+    if is_json() {
+        return json_line(level, target, message);
+    }
+    let now = OffsetDateTime::now_utc();
+    let seconds = now.replace_nanosecond(0).unwrap_or(now);
+    let time = seconds.format(&Rfc3339).unwrap_or_default();
+    let message = message.replace('\n', "\n    ");
+    format!("[{time} {level:<5} {target}] {message}\n")
+}
+
 /// Starts the log of a broker: to stderr, and without waiting for its reader. A panic is told the same way.
 pub(super) fn start_log(level: LevelFilter, format: LogFormat) {
     let mut builder = log_builder(level);
-    if *FORMAT.get_or_init(|| format) == LogFormat::Json {
-        builder.format(|out, record| {
-            let line = json_line(record.level(), record.target(), &record.args().to_string());
-            out.write_all(line.as_bytes())
-        });
-    }
+    FORMAT.get_or_init(|| format);
     if !is_file() {
         let queue = Arc::new(Queue::default());
         let writer = Arc::clone(&queue);
@@ -180,13 +187,7 @@ impl Queue {
 /// A line in the form of the log that stands for those that were dropped.
 fn missing(lines: u64) -> String {
     let message = format!("stderr was not being read; lines missing: {lines}");
-    if is_json() {
-        return json_line(Level::Warn, "mini_broker", &message);
-    }
-    let now = OffsetDateTime::now_utc();
-    let seconds = now.replace_nanosecond(0).unwrap_or(now);
-    let time = seconds.format(&Rfc3339).unwrap_or_default();
-    format!("[{time} WARN  mini_broker] {message}\n")
+    log_line(Level::Warn, "mini_broker", &message)
 }
 
 /// Takes the lines that the logger writes, each in one piece.
