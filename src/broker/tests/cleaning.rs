@@ -314,6 +314,8 @@ fn want_of_descriptors_is_no_reason_for_ever() {
     for at in 0.. {
         // With a lag, choosing a partition looks into its files, too.
         let mut rig = rig(&[("min.compaction.lag.ms", "1")]);
+        // Each page of a new journal would be one more operation to fail.
+        rig.broker.store.use_small_journal(8192);
         rig.create("a", 1, &[]);
         fill(&mut rig, "a", 100, 5);
         rig.fs.arm(Fault {

@@ -206,6 +206,8 @@ impl Pair {
             "topics alter t --config cleanup.policy=compact,delete --config segment.bytes=200",
         );
         produce(&self.source, "t", 5..6);
+        // Compaction would wait for the background sync.
+        run(&self.source, "shell SYNC");
         let deadline = Instant::now() + TIMEOUT;
         while run(&self.source, "consume t").contains("value-1") {
             assert!(Instant::now() < deadline, "the source does not compact");
