@@ -128,7 +128,7 @@ KNOWN = {
     ],
     "`DeleteTopics` with both the name and the id of a topic, as two entries": [
         Known(
-            r"DeleteTopics\.Responses\S+: (INVALID_REQUEST / NONE|absent / UNKNOWN_TOPIC_\w+)",
+            r"DeleteTopics\.Responses\[.*\]\S*: (INVALID_REQUEST / NONE|absent / UNKNOWN_TOPIC_\w+)",
             r"(?=.*Name=None TopicId=<(\w+)>).*Name='\1' TopicId='0+'",
         ),
     ],
@@ -257,6 +257,7 @@ KNOWN = {
     ],
     "Leader epoch": [
         Known(r"(then )?\S+NodeEndpoints: present / absent", earlier=r"restart"),
+        Known(r"(then )?\S+\[(?P<topic>\w+)\]\.Partitions\S+LeaderEpoch: 0 / 1", cause=r"restart[\s\S]*^CreateTopics .*'%(topic)s'"),
     ],
     "Appending an empty value to a list setting": [
         Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),
