@@ -371,6 +371,9 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     assert_eq!(committed(&rig), Some(2));
     let all = Request::Tail(TailFrom::All(b"a", OffsetSpec::Earliest));
     assert!(matches!(rig.handle(BOB, &all), Outcome::Streaming(_)));
+    let now = rig.now();
+    rig.broker.join_group(CAROL, &members::join("g"), now);
+    assert_eq!(rig.broker.groups.group_summary(b"g").members, 1);
     rig.fs.disarm();
     rig.pass(RETRY);
     rig.broker.tick(&rig.clock);
@@ -380,6 +383,8 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     for _ in 0..2 {
         rig.later(RETRY);
     }
+    // The member must join again, or it would continue at offset 2.
+    assert_eq!(rig.broker.groups.group_summary(b"g").members, 0);
     assert_eq!(rig.put("a/0", "next"), (0, 1));
     rig.sync();
     let mut rig = rig.crashed();

@@ -42,8 +42,12 @@ pub(super) async fn consume(client: &mut Connection, topic: &Topic) -> Result {
             Err(Error::Kafka(ErrorCode::UNKNOWN_MEMBER_ID)) => {
                 // The broker must have begun a turn after the timeout without finding this request.
                 let silence = sim.time_of(member.client.written_at - 1) - member.renewed_at;
+                // A group must rejoin if a reload finds that a log lost records which it had committed.
+                let reload = sim.suspended_steps.borrow().last().copied();
+                let may_be_evicted = sim.may_be_lost_since(0)
+                    && reload.is_some_and(|step| sim.time_of(step) >= member.renewed_at);
                 assert!(
-                    silence >= SESSION_TIMEOUT_MS.into(),
+                    silence >= SESSION_TIMEOUT_MS.into() || may_be_evicted,
                     "{sim:?}: a member expired after {silence} ms"
                 );
                 sim.sometimes("expired member", true);
