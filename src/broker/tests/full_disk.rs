@@ -373,6 +373,7 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     assert!(matches!(rig.handle(BOB, &all), Outcome::Streaming(_)));
     let now = rig.now();
     rig.broker.join_group(CAROL, &members::join("g"), now);
+    rig.broker.take_member_answers();
     assert_eq!(rig.broker.groups.group_summary(b"g").members, 1);
     rig.fs.disarm();
     rig.pass(RETRY);
