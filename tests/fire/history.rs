@@ -462,8 +462,8 @@ pub(crate) struct Model {
     pub(crate) seen: usize,
     /// Acknowledged records that an end took, where it may.
     pub(crate) lost: usize,
-    /// Places where a reader was told of damage, where it may be.
-    pub(crate) damaged: usize,
+    /// Gaps in the offsets that a reader passed.
+    pub(crate) gaps: usize,
 }
 
 impl Model {
@@ -538,13 +538,6 @@ impl Model {
             let (mut offset, mut end) = (0, i64::MAX);
             while offset < end {
                 let head = client.ask(&format!("READ {TOPIC}/{partition} {offset} max=2000"));
-                if let Some(words) = head.strip_prefix("ERR CORRUPT ") {
-                    assert!(matches!(loss, Loss::Unsynced { .. }), "{head}");
-                    self.damaged += 1;
-                    let next = words.split(' ').find_map(|word| word.strip_prefix("next="));
-                    offset = next.unwrap().parse().unwrap();
-                    continue;
-                }
                 let rest = head.strip_prefix("OK ").unwrap_or_else(|| panic!("{head}"));
                 let words: Vec<i64> = rest.split(' ').map(|word| word.parse().unwrap()).collect();
                 end = words[2];
@@ -554,7 +547,7 @@ impl Model {
                     let place = text.split('\t').next().and_then(|word| word.parse().ok());
                     if place > Some(offset) {
                         assert!(matches!(loss, Loss::Unsynced { .. }), "{text}");
-                        self.damaged += 1;
+                        self.gaps += 1;
                         offset = place.unwrap();
                     }
                     let id = record(&text, partition, offset);

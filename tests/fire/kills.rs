@@ -179,7 +179,7 @@ pub(crate) fn power(stage: &mut Stage, fsync: &str) -> String {
         finish(&mut model, &data_dir, &done, loss(since));
     }
     format!(
-        "{round} cuts, {taken} bytes taken away; {} records acknowledged, of which {} were lost where that may be; damage named {} times",
-        model.acked, model.lost, model.damaged
+        "{round} cuts, {taken} bytes taken away; {} records acknowledged, of which {} were lost where that may be; {} gaps",
+        model.acked, model.lost, model.gaps
     )
 }
