@@ -428,3 +428,32 @@ fn an_idle_compacted_topic_costs_a_look_now_and_then() {
     let due = rig.deadline().expect("it looks again");
     assert!(due >= rig.now().mono + Duration::from_millis(10), "{due:?}");
 }
+
+#[test]
+fn no_failure_of_a_start_makes_a_compacted_gap_a_loss() {
+    let mut rig = rig(&[]);
+    rig.broker.store.use_small_journal(8192);
+    rig.create("a", 1, &[]);
+    fill(&mut rig, "a", 100, 5);
+    rig.later(BACKOFF);
+    // A crash came before the round was noted.
+    rig.mem.remove_file(Path::new("/data/a-0/cleaned")).unwrap();
+    // Up to 0.3.0, this file marked the gap after its segment as a loss.
+    let torn = Path::new("/data/a-0/00000000000000000000.torn");
+    rig.mem.open(torn, OpenMode::CreateNew).unwrap();
+    for at in 0.. {
+        let fs = FaultFs::new(rig.mem.kill());
+        fs.arm(Fault {
+            at,
+            from_then_on: false,
+            kind: FaultKind::Io,
+            reads: true,
+        });
+        drop(Rig::start_on(fs.clone(), rig.settings.clone(), 1_000_000));
+        let mut next = Rig::start(fs.inner().kill(), rig.settings.clone()).unwrap();
+        assert_eq!(next.stat("damaged_partitions"), 0, "operation {at}");
+        if fs.struck() == 0 {
+            break;
+        }
+    }
+}

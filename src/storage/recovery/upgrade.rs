@@ -31,7 +31,12 @@ impl<F: Fs> LogContext<F> {
             log::warn!("{error}; the next start checks the batch headers again");
         }
         // The first start in format 4 creates this file after it has opened the logs.
-        if matches!(self.fs.exists(&root.join(LEADER_EPOCHS)), Ok(true)) {
+        // In a newer directory, the pass would take a gap of compaction for a loss.
+        let is_newer = self.fs.exists(&root.join(LEADER_EPOCHS));
+        if is_newer.unwrap_or_else(|error| {
+            log::warn!("{LEADER_EPOCHS}: {error}; losses of an older version are not looked for");
+            true
+        }) {
             return;
         }
         for (topic, partition) in partitions(loaded) {
