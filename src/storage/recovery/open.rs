@@ -110,7 +110,12 @@ impl<F: Fs> Log<F> {
     /// Fails with the cause if the partition is offline.
     pub(crate) fn check_online(&self) -> Result<(), Error> {
         self.health.offline_cause.as_ref().map_or(Ok(()), |cause| {
-            let message = format!("{}: {cause}", crate::api::messages::OFFLINE);
+            let or = if self.health.is_full {
+                " or until the disk has room"
+            } else {
+                ""
+            };
+            let message = format!("{}{or}: {cause}", crate::api::messages::OFFLINE);
             Err(Error::io("opening", &self.dir)(io::Error::other(message)))
         })
     }
