@@ -228,7 +228,10 @@ fn hide_file(sim: &Sim) {
         return;
     }
     let topic_file = Path::new("/data/topics").join(&topic);
-    let id = topic_id(&files, &topic_file);
+    // During a deletion, nothing tells whether a later topic of this name is the same one.
+    let Some(id) = topic_id(&files, &topic_file) else {
+        return;
+    };
     let path = sim.pick(&[sim.pick(&segments), topic_file.clone()]);
     sim.trace(format_args!("FAULT {} is missing", path.display()));
     sim.sometimes("missing file", true);
@@ -251,7 +254,7 @@ fn hide_file(sim: &Sim) {
 pub(super) struct HiddenFile {
     path: PathBuf,
     topic_file: PathBuf,
-    id: Option<String>,
+    id: String,
 }
 
 impl HiddenFile {
@@ -264,7 +267,7 @@ impl HiddenFile {
                 && files.exists(&self.topic_file).unwrap()
                 // The last step of a deletion writes this.
                 && !content(files, &self.topic_file).ends_with(b"partitions=0\n")
-                && topic_id(files, &self.topic_file).is_none_or(|id| Some(id) == self.id)
+                && topic_id(files, &self.topic_file).is_none_or(|id| id == self.id)
         };
         if is_needed {
             files.rename(Path::new(HIDDEN), &self.path).unwrap();
@@ -375,4 +378,51 @@ fn the_segment_that_refutes_a_corrupt_checkpoint_survives_a_power_cut() {
     }
     corrupt_checkpoint(&sim);
     assert_eq!(segments(&files.crash(&mut |_| 0), "a").len(), 1);
+}
+
+#[test]
+fn no_segment_is_hidden_while_a_power_cut_can_undo_the_deletion_of_its_topic() {
+    for seed in 0..20 {
+        let sim = Sim::new(seed);
+        let files = sim.disk.borrow().files.clone();
+        for dir in ["/data", "/data/topics", "/data/a-0"] {
+            files.create_dir(Path::new(dir)).unwrap();
+        }
+        let segment = "/data/a-0/00000000000000000000.log";
+        for (path, text) in [("/data/topics/a", "partitions=0\n"), (segment, "record")] {
+            files.open(Path::new(path), OpenMode::CreateOrKeep).unwrap();
+            overwrite(&files, Path::new(path), text);
+        }
+        hide_file(&sim);
+        assert!(sim.disk.borrow().hidden_file.is_none(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_start_that_has_no_descriptor_for_the_recovery_points_does_not_continue_without_them() {
+    with_failing_index(FaultKind::NoDescriptor, async |sim, burst| {
+        sim.sleep(2000).await;
+        let points = Path::new("/data/recovery-point");
+        let old_points = content(&sim.disk.borrow().files, points);
+        let client = &mut sim.connect("script").await;
+        client.must("ALTER a segment.bytes=2100").await;
+        for _ in 0..4 {
+            client.must(&format!("PUT a {}", "x".repeat(600))).await;
+        }
+        // As if a sector of these writes had not reached the disk. The last one has begun a segment.
+        sim.settings.borrow_mut().fsync = crate::storage::FsyncPolicy::Never;
+        sim.crash(Crash::PowerCut(0));
+        let files = sim.disk.borrow().files.clone();
+        let segment = &segments(&files, "a")[0];
+        let mut bytes = content(&files, segment);
+        bytes[512..1024].fill(0);
+        overwrite(&files, segment, bytes);
+        overwrite(&files, points, old_points);
+        sim.disk.borrow_mut().bursts.push_back(burst);
+        drop(sim.connect("script").await.command("OFFSETS a").await);
+        sim.disk.borrow_mut().end_faults();
+        sim.crash(Crash::Kill);
+        sim.connect("script").await.must("PUT a value").await;
+        assert_eq!(format!("{:?}", findings(&sim)), "[]");
+    });
 }

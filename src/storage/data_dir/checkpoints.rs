@@ -77,12 +77,14 @@ impl<F: Fs> Checkpoints<F> {
         }
     }
 
-    /// Fails if log-start-offset may be intact but could not be read. Without it, trimmed records would reappear for good.
-    pub(super) fn check_log_starts(&self) -> Result<(), Error> {
-        let error = self.start.borrow_mut().read_error.take();
-        error
-            .map_or(Ok(()), Err)
-            .map_err(Error::io("read", &self.root.join(LOG_START)))
+    /// Fails if a file may be intact but could not be read. Trimmed records would reappear for good, or a torn write would stay as damage.
+    pub(super) fn check_read(&self) -> Result<(), Error> {
+        for (table, name) in [(&self.start, LOG_START), (&self.recovery, RECOVERY_POINT)] {
+            if let Some(error) = table.borrow_mut().read_error.take() {
+                return Err(Error::io("read", &self.root.join(name))(error));
+            }
+        }
+        Ok(())
     }
 
     /// If recovery-point is missing or damaged, marks every partition as unknown. Each later write keeps the mark until that log is opened.

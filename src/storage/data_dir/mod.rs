@@ -163,7 +163,7 @@ impl<F: Fs> DataDir<F> {
         };
         let identity = read_identity(&fs, &root.join(PROPERTIES))?;
         let checkpoints = Rc::new(Checkpoints::load(fs.clone(), root));
-        checkpoints.check_log_starts()?;
+        checkpoints.check_read()?;
         checkpoints.mark_lost_recovery_points()?;
         Ok(Self {
             root: root.to_owned(),
