@@ -1,7 +1,7 @@
 //! The idempotent producers of a log that is opened: as the file `producers` knows them, and from the batches behind it.
 //!
 //! The file is not believed against the log. One that is damaged, that speaks of more than the log has, or that ends before the log begins is removed; then
-//! the batches of the last day tell, for after that a producer is forgotten anyway.
+//! all batches are replayed, whatever their age: the clock may be wrong, so only a snapshot expires producers.
 //!
 //! The same replay rebuilds a `.txnindex` that a read found damaged, a slice at a time. The old page summaries stay in use until the end. A page
 //! that the rebuild has not yet restored fails its checksum, so no read misses an abort.
@@ -40,6 +40,11 @@ impl<F: Fs> Log<F> {
         written_ms: &BTreeMap<i64, i64>,
         now_ms: i64,
     ) -> Result<bool, Error> {
+        // The clock may have stepped ahead during the restart.
+        let now_ms = written_ms
+            .values()
+            .max()
+            .map_or(now_ms, |&ms| ms.min(now_ms));
         let newest = self.segments.range(i64::MIN..).rev();
         for (&base, _) in newest.take(CHECKED_SEGMENTS_MAX) {
             let appended_ms = self.segments.append_times().get(base);
@@ -161,8 +166,7 @@ impl<F: Fs> Log<F> {
         Ok(None)
     }
 
-    /// Replays the transactions from the offset `from` on, and the sequence numbers from `snapshot_end` on, or without a
-    /// snapshot from the first batch whose producer has not expired.
+    /// Replays the transactions from the offset `from` on, and the sequence numbers from `snapshot_end` on, if there is a snapshot.
     fn note_batches(
         &mut self,
         from: i64,
@@ -176,7 +180,6 @@ impl<F: Fs> Log<F> {
         let mut result = Ok(());
         let mut losses = None;
         let config = self.config;
-        let mut sequences_from = snapshot_end.unwrap_or(self.active.base);
         for base in bases {
             let active = (base == self.active.base).then_some(self.active.last_append_ms);
             let sealed = self.segments.append_times().get(base);
@@ -199,11 +202,8 @@ impl<F: Fs> Log<F> {
                     let seen_ms =
                         last_append_by_file(appended_ms, Some(head.max_timestamp), &config, now_ms)
                             .map_or(now_ms, |time| time.min(now_ms));
-                    if snapshot_end.is_none() && now_ms.saturating_sub(seen_ms) < IDLE_MS {
-                        sequences_from = sequences_from.min(head.base_offset);
-                    }
                     if let Some(sequence) = Sequence::of(head)
-                        && head.base_offset >= sequences_from
+                        && Some(head.base_offset) >= snapshot_end
                         && producers.tracks(&sequence)
                     {
                         producers.note(&sequence, head.base_offset, head.max_timestamp, seen_ms);
