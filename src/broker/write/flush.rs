@@ -92,7 +92,7 @@ impl<F: Fs> Store<F> {
         self.partitions.decide(key, verdict);
     }
 
-    /// Whether this flush syncs the partition.
+    /// Whether this flush acknowledges only durable records of the partition.
     fn must_sync(&self, key: PartitionKey) -> bool {
         let Some(partition) = self.partitions.get(key) else {
             return false;
@@ -101,7 +101,8 @@ impl<F: Fs> Store<F> {
             return false;
         };
         let log = &partition.log;
-        if self.settings.fsync == FsyncPolicy::Always || self.has_unsynced_transaction(key) {
+        let is_always = self.settings.fsync == FsyncPolicy::Always;
+        if is_always || log.has_failed() || self.has_unsynced_transaction(key) {
             return true;
         }
         // A schema's id that a power cut took back would be given to another schema, while records still carry it.

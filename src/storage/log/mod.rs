@@ -327,7 +327,13 @@ impl<F: Fs> Log<F> {
 
     /// Lets readers see what is written (and, under `always`, durable). The loop calls it after the flush of a turn.
     pub fn publish(&mut self) {
-        self.marks.publish(self.context.fsync);
+        // The turn in which a log fails refuses what is not durable, under every policy.
+        let fsync = if self.has_failed() {
+            FsyncPolicy::Always
+        } else {
+            self.context.fsync
+        };
+        self.marks.publish(fsync);
         self.producers
             .transactions
             .publish(self.marks.published().offset);

@@ -212,14 +212,16 @@ impl Producers {
 
     /// The batches from `refused` on, if any, were cut off. Producers of which nothing else is stored have to send those again before any other, as
     /// `before` knows them.
-    pub(in crate::storage) fn await_refused(&mut self, before: &Self, refused: Option<i64>) {
-        let known = before.by_id.iter();
-        for (id, known) in known.filter(|(_, known)| refused.is_some() || known.is_empty()) {
+    pub(in crate::storage) fn await_refused(&mut self, before: &Self, refused: i64) {
+        for (id, known) in &before.by_id {
             if self.by_id.len() >= PRODUCERS_MAX {
                 return;
             }
             let mut batches = known.batches.iter().flatten();
-            let first = batches.find(|batch| Some(batch.first_offset) >= refused);
+            let first = batches.find(|batch| batch.first_offset >= refused);
+            if first.is_none() && !known.is_empty() {
+                continue;
+            }
             self.by_id.entry(*id).or_insert(Producer {
                 next: first.map_or(known.next, |batch| batch.first),
                 batches: [None; WINDOW],

@@ -124,6 +124,8 @@ async fn manage(topic: &Topic, actions: &[Action]) -> Option<bool> {
                     "record.version=3",
                     "record.version=default",
                     "segment.ms=500",
+                    "flush.messages=1",
+                    "flush.messages=default",
                 ];
                 alter(client, topic, sim.pick(&settings)).await
             }

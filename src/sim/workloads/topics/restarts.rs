@@ -1,9 +1,11 @@
-//! Scripts for what a restart must remember of idempotent producers.
+//! Scripts for what a log must remember, and must not, when a restart or free space opens it again.
 
 use std::path::Path;
 
 use crate::fs::Fs;
+use crate::fs::fault::FaultKind;
 use crate::sim::batch::{self, Message};
+use crate::sim::disk::Burst;
 use crate::sim::machine::Machine;
 use crate::sim::world::{Crash, Sim};
 use crate::storage::FsyncPolicy;
@@ -139,5 +141,73 @@ fn startup_after_a_kill_reads_no_more_for_ten_times_the_synced_batches() {
             );
             assert_eq!(produce(&sim, 0, &batch).await, 0);
         });
+    }
+}
+
+fn fail_next_sync(sim: &Sim, kind: FaultKind, skip: u32) {
+    sim.disk.borrow_mut().bursts.push_back(Burst {
+        kind,
+        includes_reads: false,
+        skip,
+        failures: 1,
+    });
+}
+
+#[test]
+fn a_retry_is_recognized_when_a_log_without_a_snapshot_reopens_with_the_clock_a_day_ahead() {
+    run(&Sim::new(0), async |sim| {
+        let mut admin = sim.connect("admin").await;
+        admin
+            .must("CREATE a record.version=3 segment.bytes=130")
+            .await;
+        let batch = first_batch(&sim).await;
+        assert_eq!(produce(&sim, 0, &batch).await, 0);
+        admin.must("PUT a text").await;
+        sim.sleep(2000).await;
+        let files = sim.disk.borrow().files.clone();
+        files.remove_file(Path::new(SNAPSHOT)).unwrap();
+        admin.must("ALTER a segment.bytes=default").await;
+        sim.wall_clock_error.set(25 * 3_600_000);
+        fail_next_sync(&sim, FaultKind::NoSpaceAtSync, 0);
+        admin.command("PUT a refused").await.unwrap_err();
+        sim.sleep(3000).await;
+        assert_eq!(produce(&sim, 0, &batch).await, 0);
+    });
+}
+
+#[test]
+fn a_record_that_a_failed_sync_refused_is_not_served_under_a_weak_policy() {
+    // With 150 bytes, the second record of the turn begins a segment.
+    for (config, last) in [
+        ("segment.bytes=9000", "TRIM a 1"),
+        ("segment.bytes=150", "TRIM a 1"),
+        ("flush.messages=3", "PING"),
+    ] {
+        for (kind, skip) in
+            (0..12).flat_map(|n| [(FaultKind::NoSpaceAtSync, n), (FaultKind::Io, n)])
+        {
+            let sim = Sim::new(0);
+            sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+            run(&sim, async move |sim| {
+                let mut client = sim.connect("script").await;
+                client
+                    .must(&format!("CREATE a record.version=2 {config}"))
+                    .await;
+                client.must("PUT a first").await;
+                fail_next_sync(&sim, kind, skip);
+                let put = format!("PUT a {}", "x".repeat(20));
+                client.send_line(&format!("{put}\n{put}\n{last}"));
+                let mut end = 1;
+                for _ in 0..2 {
+                    end += i64::from(client.read_ok().await.is_ok());
+                }
+                sim.disk.borrow_mut().end_faults();
+                sim.sleep(3000).await;
+                let mut reader = sim.connect("script").await;
+                let row = reader.listing("OFFSETS a/0").await.unwrap().remove(0);
+                let latest = row.split_whitespace().nth(2).unwrap();
+                assert_eq!(latest, end.to_string(), "{config} {kind:?} {skip}");
+            });
+        }
     }
 }
