@@ -100,6 +100,8 @@ impl ManyPartitions {
         })?;
         broker.terminate()?;
         let log_bytes = copy(&data, &directory.path().join("data"))?;
+        // An orderly stop leaves nothing unsynced, and the first sync of a start would wait for the copy.
+        rustix::fs::sync();
         Ok(Self {
             directory,
             partitions,
