@@ -192,16 +192,54 @@ fn a_job_that_fails_before_the_missing_program_blames_no_other_record() {
 }
 
 #[test]
-fn a_follower_does_not_wait_for_a_record_that_its_only_lock_holds_back() {
-    let broker = with_jobs("true\nexit 127\ntrue\n");
-    ask(&broker, "QUEUE q share.partition.max.record.locks=1");
+fn records_that_fill_the_locks_use_one_delivery_per_worker_until_the_queue_moves() {
+    for (locks, limit) in [(1, 2), (3, 1)] {
+        let broker = with_jobs(&format!("true\n{}echo a\n", "exit 127\n".repeat(locks)));
+        let configs = format!("record.locks={locks} share.delivery.count.limit={limit}");
+        ask(&broker, &format!("QUEUE q share.partition.max.{configs}"));
+        let args = ["--exec", "exec sh", "--follow", "--dead-letter", "dead"];
+        for _ in 0..limit {
+            let result = ended(worker(&broker, &args));
+            assert!(
+                result.code == 1 && result.err.contains("cannot run"),
+                "{result:?}"
+            );
+        }
+        let result = ended(worker(&broker, &["--exec", "exec sh", "--count", "1"]));
+        assert_eq!((result.code, result.text().as_str()), (0, "a\n"));
+        let format = ["consume", "dead", "--follow", "--count", "1", "--json"];
+        let letter = run(&broker, &format).good();
+        assert!(letter.contains("exit code 127"), "{letter}");
+    }
+}
+
+#[test]
+fn a_follower_does_not_wait_while_another_worker_has_the_other_lock() {
+    let broker = with_jobs("other\ntrue\nexit 127\necho a\n");
+    let configs = "share.partition.max.record.locks=2 share.delivery.count.limit=1";
+    ask(&broker, &format!("QUEUE q {configs}"));
+    let directory = tempfile::tempdir().unwrap();
+    let script = format!("echo started >&2; {}", blocked_by(directory.path()));
+    let mut other = worker(&broker, &["--exec", &script, "--count", "1"]);
+    assert!(told(&mut other).contains("started"));
     let result = ended(worker(&broker, &["--exec", "exec sh", "--follow"]));
-    let advice = "raise share.partition.max.record.locks";
-    assert!(
-        result.code == 1 && result.err.contains(advice),
-        "{result:?}"
-    );
-    assert_eq!(counts(&broker), "2 0 0 0");
+    assert_eq!(result.code, 1, "{result:?}");
+    assert_eq!(ended(worker(&broker, &[])).good(), "echo a\n");
+    drop(directory);
+    assert_eq!(ended(other).code, 0);
+}
+
+#[test]
+fn the_only_lock_costs_no_delivery_if_the_program_is_missing_or_no_record_waits() {
+    let broker = with_jobs("a\nb\n");
+    let configs = "share.partition.max.record.locks=1 share.delivery.count.limit=1";
+    ask(&broker, &format!("QUEUE q {configs}"));
+    for script in ["/no/such/program $(cat)", "no-such-program", "/dev/null"] {
+        assert_eq!(ended(worker(&broker, &["--exec", script])).code, 1);
+    }
+    assert_eq!(ended(worker(&broker, &["--count", "1"])).good(), "a\n");
+    assert_eq!(ended(worker(&broker, &["--exec", "exit 127"])).code, 1);
+    assert_eq!(ended(worker(&broker, &[])).good(), "b\n");
 }
 
 #[test]

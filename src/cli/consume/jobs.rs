@@ -245,6 +245,13 @@ pub(super) fn retry_delay(delivery: u32) -> Duration {
     Duration::from_secs(2_u64.saturating_pow(delivery.saturating_sub(1))).min(RETRY_DELAY_MAX)
 }
 
+/// False if the script's first word is a plain name or path that the shell cannot run.
+pub(super) fn has_program(script: &OsStr) -> bool {
+    const CHECK: &str = r#"set -f; set -- $0; case $1 in *[!A-Za-z0-9_./-]*) ;; */*) [ -f "$1" ] && [ -x "$1" ] ;; *) command -v "$1" ;; esac"#;
+    let output = Command::new("sh").args(["-c", CHECK]).arg(script).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
 /// `sh -c script`, with the record in its environment.
 pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> Command {
     let mut command = Command::new("sh");

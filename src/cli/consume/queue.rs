@@ -29,6 +29,7 @@ const LIMIT_CONFIG: &str = "share.delivery.count.limit";
 const RENEW_CONFIG: &str = "share.renew.acknowledge.enable";
 const LOCK_CONFIG: &str = "share.record.lock.duration.ms";
 const LOCKS_CONFIG: &str = "share.partition.max.record.locks";
+const BLOCKED: &str = "cannot run the command of --exec for a record, and share.partition.max.record.locks admits no other; its delivery counts";
 
 /// The lock duration if `QUEUE` shows none.
 const DEFAULT_LOCK: Duration = Duration::from_secs(30);
@@ -65,8 +66,6 @@ struct Worker<'a, 'r> {
     offline: Option<Vec<u32>>,
     lock: Duration,
     may_renew: bool,
-    /// With this many held records, a partition delivers no others.
-    locks_max: usize,
     delivery_limit: u32,
     renewed_at: Instant,
     hasher: RandomState,
@@ -145,7 +144,6 @@ impl Run<'_> {
             offline: None,
             lock,
             may_renew: info.config(RENEW_CONFIG).unwrap_or(true),
-            locks_max: info.config(LOCKS_CONFIG).unwrap_or(usize::MAX),
             delivery_limit: info.config(LIMIT_CONFIG).unwrap_or(u32::MAX),
             renewed_at: Instant::now(),
             hasher: RandomState::new(),
@@ -333,13 +331,9 @@ impl Worker<'_, '_> {
     /// Releases the held records, if any, and blames the command for them.
     fn fail_if_holding(&mut self) {
         if let Some((_, (.., Outcome::Unrunnable(JobFailure { reason, .. })))) = self.held.last() {
-            let mut message = format!(
+            let message = format!(
                 "cannot run the command of --exec ({reason}); check that it exists and is executable"
             );
-            if self.held.len() >= self.locks_max {
-                message += ". If only these records are at fault, raise ";
-                message += LOCKS_CONFIG;
-            }
             self.stop(Err(Failure::Failed(message).into()));
             self.release_held(self.held.len());
         }
@@ -418,15 +412,29 @@ impl Worker<'_, '_> {
         if !self.running.is_empty() {
             return Ok(());
         }
-        // One record says little about a command that has run, so a follower lets the next one decide.
-        if self.locks_max == 1 || !(self.run.args.follow && self.has_run && self.held.len() == 1) {
-            self.fail_if_holding();
-        }
-        if !self.run.args.follow {
-            let rows = self.admin.queue(self.queue, "")?.partitions;
-            let offline = self.offline.as_deref().unwrap_or_default();
-            let mut online = rows.iter().filter(|row| !offline.contains(&row.partition));
-            if online.all(|row| row.topic != self.run.topic || row.ready + row.delayed == 0) {
+        let (follow, is_holding) = (self.run.args.follow, !self.held.is_empty());
+        if !follow || is_holding {
+            let info = self.admin.queue(self.queue, "")?;
+            // Workers with a broken command could fill a higher limit together.
+            let locks = info.config(LOCKS_CONFIG).filter(|n| *n < HELD_MAX as u64);
+            let (mut rows, offline) = (info.partitions, self.offline.clone().unwrap_or_default());
+            rows.retain(|row| row.topic == self.run.topic && !offline.contains(&row.partition));
+            let is_full = |max| rows.iter().any(|row| row.ready > 0 && row.locked >= max);
+            let is_blocked = is_holding && locks.is_some_and(is_full);
+            // No lock is left for a job that could blame a held record. One uses a delivery, so that restarts get past it.
+            if is_blocked
+                && self.run.args.exec.as_deref().is_some_and(jobs::has_program)
+                && let Some((_, (id, lease, Outcome::Unrunnable(failure)))) = self.held.pop()
+            {
+                self.complete(id, Some(lease), Outcome::Failed(failure));
+                self.acknowledge()?;
+                self.stop(Err(Failure::Failed(BLOCKED.to_owned()).into()));
+            }
+            // One record says little about a command that has run, so a follower lets the next one decide.
+            if is_blocked || !(follow && self.has_run && self.held.len() == 1) {
+                self.fail_if_holding();
+            }
+            if !follow && rows.iter().all(|row| row.ready + row.delayed == 0) {
                 self.stop(Ok(()));
                 return Ok(());
             }
