@@ -116,12 +116,8 @@ impl Digest {
     }
 }
 
-/// Batches without gaps, where their records will be, and the source offsets that the target does not admit.
-pub(super) struct Repacked {
-    pub(super) map: OffsetMap,
-    pub(super) batches: Vec<Batch>,
-    pub(super) refused: Vec<(i64, Refusal)>,
-}
+/// Where the records will be, their batches without gaps, and the source offsets that the target does not admit.
+type Repacked = (OffsetMap, Vec<Batch>, Vec<(i64, Refusal)>);
 
 /// The committed records of one partition in a fetch response.
 pub(super) struct Fetched<'a> {
@@ -330,11 +326,7 @@ impl<'a> Fetched<'a> {
             })?;
         }
         map.source_end = end;
-        Ok(Repacked {
-            map,
-            batches: packer.finish(),
-            refused,
-        })
+        Ok((map, packer.finish(), refused))
     }
 }
 

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use super::Session;
-use super::batches::{Batch, Fetched, Limits, Repacked};
+use super::batches::{Batch, Fetched, Limits};
 use super::cluster::{Cluster, Partition, TARGET};
 use super::error::{Cause, Error, Failures, Refusal, Result};
 use super::offset_map::OffsetMap;
@@ -15,6 +14,7 @@ use super::placement::{History, InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES, request_bytes};
 use super::state::State;
 use super::topics::{SCHEMAS, TopicPlan, foreign_records};
+use super::{Session, wall_ms};
 use crate::format::batch::BatchHead;
 use crate::protocol::wire::Uuid;
 
@@ -73,11 +73,17 @@ impl Cursor {
         }
     }
 
-    /// Whether a tombstone for a key in the copy can have expired. Its retention begins when compaction removes the key's other
-    /// records, which is after the mirror has read one of them.
-    fn can_miss_tombstones(&self) -> bool {
+    /// Notes gaps before `end` if a tombstone for a key in the copy can have expired there. Its retention begins when compaction
+    /// removes the key's other records, which is after the mirror has read one of them, and after it last caught up.
+    pub(super) fn note_gaps(&self, history: &mut History, has_gaps: bool, end: i64) {
         let retention = Duration::from_millis(self.plan.source_settings.tombstone_retention_ms());
-        self.target_end > 0 && self.empty_at.is_none_or(|at| at.elapsed() >= retention)
+        let is_early = self.empty_at.is_some_and(|at| at.elapsed() < retention);
+        if has_gaps && self.target_end > 0 && !is_early {
+            history.may_lack_tombstones = true;
+            if Duration::from_millis(wall_ms().abs_diff(history.caught_up_ms)) >= retention {
+                history.late_gaps_end = history.late_gaps_end.max(end);
+            }
+        }
     }
 
     /// The stored history, and the offsets that the source has since deleted unread.
@@ -111,11 +117,7 @@ impl Chunk {
         limits: Limits,
         can_fetch_more: bool,
     ) -> Result<Option<Self>> {
-        let Repacked {
-            mut map,
-            mut batches,
-            mut refused,
-        } = fetched.repack(cursor.target_end, limits)?;
+        let (mut map, mut batches, mut refused) = fetched.repack(cursor.target_end, limits)?;
         if map.source_end == fetched.range.start {
             let message = format!(
                 "the copy waits at offset {} of {source} until message.timestamp.after.max.ms on the target admits its timestamp",
@@ -134,7 +136,7 @@ impl Chunk {
         }
         let mut history = placement.history;
         history.note_read(fetched.last().as_ref(), fetched.range.end);
-        history.may_lack_tombstones |= fetched.has_gaps && cursor.can_miss_tombstones();
+        cursor.note_gaps(&mut history, fetched.has_gaps, fetched.range.end);
         if !batches.is_empty() && placement.conflicts_with(&map) {
             if let Some(alternative) = placement.find_alternative(&map)
                 && let Some(batch) = fetched.into_batch(&alternative, limits)?
@@ -248,6 +250,7 @@ impl Session<'_> {
         self.checkpoint()?;
         if self.options.follow {
             self.check_tombstones()?;
+            self.state.checked_ms = wall_ms();
         }
         Ok(())
     }
@@ -600,13 +603,14 @@ impl Session<'_> {
             }
             let producer = allocated.map_or_else(|| Producer::allocate(&mut self.target, 0), Ok)?;
             allocated = Some(producer);
-            let first = Placement {
+            let mut first = Placement {
                 source_id: self.source.topic_id(&source.topic),
                 target_id: self.target.topic_id(&target.topic),
                 producer,
                 map: OffsetMap::at(start, 0),
                 ..Placement::default()
             };
+            first.history.caught_up_ms = wall_ms();
             entries.extend(first.entries(target, &first));
         }
         self.state.journal.append(&mut self.target, entries)

@@ -169,22 +169,20 @@ impl Comparison<'_> {
                 break;
             }
         }
-        // What retention has deleted needed no tombstone, but skipped offsets after it may have held one.
+        // What retention has deleted needed no tombstone, but skipped offsets or late gaps after it may have held one.
         let log_start = self.source.offset(self.partition, Bound::Start)?;
         let mut offsets: Vec<_> = live.into_values().collect();
         let (first, last) = history.deleted_keys.unwrap_or((0, -1));
-        let expired = history.skipped_keys_end..log_start;
+        let expired = history.skipped_keys_end.max(history.late_gaps_end)..log_start;
         offsets.retain(|offset| !expired.contains(offset) || (first..=last).contains(offset));
         offsets.sort_unstable();
         history.deleted_keys = offsets.first().copied().zip(offsets.last().copied());
-        history.may_lack_tombstones = !offsets.is_empty();
-        let listed = offsets.iter().take(LISTED_MAX);
-        let listed: Vec<_> = listed
-            .map(|&offset| map.to_target(offset).to_string())
-            .collect();
+        (history.may_lack_tombstones, history.late_gaps_end) = (!offsets.is_empty(), 0);
+        let in_copy = |&offset| map.to_target(offset).to_string();
+        let listed: Vec<_> = offsets.iter().take(LISTED_MAX).map(in_copy).collect();
         Ok((!listed.is_empty()).then(|| {
             format!(
-                "{} on the target keeps keys that the source has deleted ({} in all; see offset {}): their tombstones expired before they were copied or may be among skipped offsets, or the source was restored; delete those keys on the source again, or delete the copy, and mirror more often than delete.retention.ms",
+                "{} on the target keeps keys that the source has deleted ({} in all; see offset {}): their tombstones expired before they were copied or may be among skipped offsets, or the source was restored. For a key before the source's first offset, it is unknown whether a tombstone or retention deleted it; delete those keys on the source again, or delete the copy, and mirror more often than delete.retention.ms",
                 self.cursor.target,
                 offsets.len(),
                 listed.join(", ")
@@ -331,10 +329,10 @@ impl Session<'_> {
         Ok(results)
     }
 
-    /// Compares the keys of partitions that have caught up after compaction overtook the mirror.
+    /// Notes which partitions have caught up, and compares their keys if compaction overtook the mirror.
     pub(super) fn check_tombstones(&mut self) -> Result<()> {
         let mut entries = Vec::new();
-        let stale = self.state.stale.clone();
+        let (stale, checked_ms) = (self.state.stale.clone(), self.state.checked_ms);
         for partition in &self.partitions().0 {
             let Some(mut comparison) = self.comparison(partition) else {
                 continue;
@@ -342,13 +340,16 @@ impl Session<'_> {
             let (cursor, placement) = (comparison.cursor, comparison.placement);
             let copy = (placement.target_id, partition.index);
             let mut history = placement.history;
-            if !history.may_lack_tombstones
-                || !(cursor.is_at_end || cursor.position >= cursor.goal)
-                || stale.contains(&copy)
-            {
+            if !cursor.is_at_end && cursor.position < cursor.goal {
                 continue;
             }
-            let message = comparison.find_deleted_keys(&mut history)?;
+            // Rounding down spares the journal a write for each idle partition at each refresh.
+            let step = cursor.plan.source_settings.tombstone_retention_ms() / 16 + 1;
+            history.caught_up_ms = history.caught_up_ms.max(checked_ms / step * step);
+            let mut message = None;
+            if history.may_lack_tombstones && !stale.contains(&copy) {
+                message = comparison.find_deleted_keys(&mut history)?;
+            }
             entries.extend(placement.history_entries(&cursor.target, history));
             if let Some(message) = message {
                 self.state.stale.insert(copy);
@@ -470,7 +471,11 @@ impl Session<'_> {
             return Err(foreign_records(&comparison.cursor.target));
         }
         comparison.check_continuity(&mut history)?;
-        if (comparison.cursor.plan.is_compacted() || history.may_lack_tombstones)
+        let cursor = comparison.cursor;
+        let mut unread = Reader::open(comparison.source, partition)?;
+        unread.scan(cursor.position..stable_end, drop)?;
+        cursor.note_gaps(&mut history, unread.has_gaps, stable_end);
+        if (cursor.plan.is_compacted() || history.may_lack_tombstones)
             && let Some(message) = comparison.find_deleted_keys(&mut history)?
         {
             return Err(differs(message));

@@ -1,7 +1,7 @@
 //! The mirror's state, in a compacted topic on the target. Memory changes only by applying entries that the topic holds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
@@ -246,8 +246,7 @@ impl Journal {
     }
 
     fn write(&self, target: &mut Cluster, producer: Producer, entries: &[Entry]) -> Result<()> {
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let timestamp = i64::try_from(now.as_millis()).unwrap_or_default();
+        let timestamp = super::wall_ms().cast_signed();
         let mut packer = Packer::new(Limits::NONE);
         for (key, value) in entries {
             let value = value.as_ref().map(encode).transpose()?;

@@ -34,7 +34,7 @@ mod state;
 mod topics;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 pub(crate) use cluster::{Cluster, Topic};
 use cluster::{Partition, SOURCE, TARGET};
@@ -127,6 +127,7 @@ fn run(options: &Options, mut job: impl FnMut(&mut Session<'_>) -> Result<()>) -
     let process = crate::auth::random_text().map_err(|error| Error::Fatal(error.to_string()))?;
     let mut state = State {
         journal: Journal::new(&format!("{STATE_PREFIX}{}", options.name), process),
+        checked_ms: wall_ms(),
         ..State::default()
     };
     let mut has_connected = false;
@@ -189,4 +190,10 @@ impl<'a> Session<'a> {
             started_at: Instant::now(),
         })
     }
+}
+
+/// This machine's clock, in ms since 1970.
+fn wall_ms() -> u64 {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or_default()
 }

@@ -103,6 +103,10 @@ pub(super) struct History {
     pub(super) has_diverged: bool,
     /// The source removed offsets of a compacted topic before they were read, and the keys have not been found equal since.
     pub(super) may_lack_tombstones: bool,
+    /// The copy has all that the source had at this time, in ms since 1970; 0 if that is unknown.
+    pub(super) caught_up_ms: u64,
+    /// The end of the last read with gaps that came too late to rule out an expired tombstone, until the keys are compared.
+    pub(super) late_gaps_end: i64,
     /// A run has seen a compacting policy on either side, so the copy may lack records under today's policy.
     pub(super) was_compacted: bool,
     /// The first and last source offset of the records whose keys were reported as deleted. Later retention does not excuse them.

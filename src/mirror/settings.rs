@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
-use std::time::UNIX_EPOCH;
 
 use super::batches::Limits;
 use super::cluster::Cluster;
@@ -121,8 +120,7 @@ impl Settings {
     /// The timestamps that are past the topic's retention, by this machine's clock. It keeps such records while their segment has newer ones.
     pub(super) fn expired_timestamps(&self) -> Range<i64> {
         let deletes = self.get(POLICY).contains("delete");
-        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let end = now_ms.saturating_sub(self.limit(RETENTION_MS).into());
+        let end = super::wall_ms().saturating_sub(self.limit(RETENTION_MS));
         0..i64::try_from(end).ok().filter(|_| deletes).unwrap_or(0)
     }
 

@@ -19,6 +19,8 @@ const RETRY_PERMANENT: Duration = Duration::from_mins(1);
 #[derive(Default)]
 pub(super) struct State {
     pub(super) journal: Journal,
+    /// When the run began, or a follower last checked for tombstones. A cursor that has caught up has read all that is older.
+    pub(super) checked_ms: u64,
     /// Where the source partitions ended at the start.
     pub(super) goals: BTreeMap<Partition, i64>,
     /// The offsets up to which target partitions are known to hold no foreign records.

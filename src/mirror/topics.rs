@@ -285,12 +285,8 @@ impl Session<'_> {
         for source in &compacted {
             self.verify_partition(source, &mut None)?;
         }
-        for cursor in self
-            .cursors
-            .values()
-            .filter(|cursor| cursor.target.index == 0)
-        {
-            let plan = &cursor.plan;
+        let firsts = self.cursors.values().filter(|at| at.target.index == 0);
+        for plan in firsts.map(|cursor| &cursor.plan) {
             let choices = plan.source_settings.for_finish();
             match first_accepted(choices, |settings| {
                 self.target.alter(&plan.target, settings)

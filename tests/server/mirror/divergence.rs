@@ -166,6 +166,78 @@ fn retention_on_the_source_does_not_excuse_a_key_that_was_reported_as_deleted() 
 }
 
 #[test]
+fn an_expired_tombstone_is_reported_after_the_source_has_trimmed_its_key() {
+    let pair = compacted_with_retention();
+    run(
+        &pair.source,
+        &format!("topics alter t --config delete.retention.ms=0 {COMPACT_SOON}"),
+    );
+    pair.delete_without_trace("t", || feed(&pair.source, "t -K :", "0:filler\n"));
+    run(&pair.source, "topics trim t --before 6");
+    pair.mirror("--verify").output(1);
+    for flags in ["", "", "--verify", "--finish"] {
+        pair.mirror(flags).fails_with("5): their tombstones");
+    }
+    run(&pair.target, "topics trim t --before 6");
+    pair.mirror("").output(0);
+}
+
+#[test]
+fn verify_finds_an_expired_tombstone_that_only_aborted_records_follow() {
+    let pair = compacted_with_retention();
+    run(
+        &pair.source,
+        &format!("topics alter t --config delete.retention.ms=0 {COMPACT_SOON}"),
+    );
+    let mut client = pair.source.client();
+    pair.delete_without_trace("t", || {
+        for line in ["TXN BEGIN", "PUT t:k aborted", "TXN ABORT"] {
+            assert!(client.ask(line).starts_with("OK"), "{line}");
+        }
+    });
+    run(&pair.source, "topics trim t --before 6");
+    pair.mirror("--verify").fails_with("keeps keys");
+}
+
+#[test]
+fn compaction_ahead_of_a_mirror_that_kept_up_makes_no_expired_key_an_error() {
+    // The topic is not compacted yet.
+    let pair = Pair::start();
+    feed(&pair.source, "t -K :", "expires:1\n");
+    pair.mirror("").output(0);
+    let policy = "topics alter t --config cleanup.policy=compact,delete";
+    run(&pair.source, &format!("{policy} {COMPACT_SOON}"));
+    feed(&pair.source, "t -K :", "k:superseded\n");
+    wait_until(|| {
+        feed(&pair.source, "t -K :", "k:new\n");
+        !run(&pair.source, "consume t").contains("superseded")
+    });
+    run(&pair.source, "topics trim t --before 6");
+    for flags in ["", "--verify", "--finish"] {
+        pair.mirror(flags).output(0);
+    }
+}
+
+#[test]
+fn a_key_that_expires_after_the_keys_were_found_equal_is_no_error() {
+    let pair = compacted_with_retention();
+    run(
+        &pair.source,
+        &format!("topics alter t --config delete.retention.ms=0 {COMPACT_SOON}"),
+    );
+    feed(&pair.source, "t -K :", "k:superseded\n");
+    wait_until(|| {
+        feed(&pair.source, "t -K :", "k:new\n");
+        !run(&pair.source, "consume t").contains("superseded")
+    });
+    pair.mirror("").output(0);
+    run(&pair.source, "topics trim t --before 6");
+    for flags in ["", "--verify"] {
+        pair.mirror(flags).output(0);
+    }
+}
+
+#[test]
 fn verify_and_finish_name_a_gap_while_the_copy_has_older_records() {
     let pair = Pair::start();
     pair.mirror("").output(0);

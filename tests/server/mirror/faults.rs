@@ -117,15 +117,21 @@ impl History {
         alter(&self.pair.target, self.rng.choice(settings).unwrap());
     }
 
-    fn expire_a_tombstone(&mut self) {
+    /// With `trims`, the source also deletes all that was copied.
+    fn expire_a_tombstone(&mut self, trims: bool) {
         self.produce_one("gone");
         self.finish_mirror().output(0);
+        let last_copied = trims.then(|| run(&self.pair.source, "consume c --from -1 --format %o"));
         let (source, produced) = (&self.pair.source, &mut self.produced);
         *produced += 1;
         self.pair.delete_without_trace("c", || {
             feed(source, "c -K :", &format!("0:{produced}\n"));
             *produced += 1;
         });
+        if let Some(last) = last_copied {
+            let end = last.trim().parse::<i64>().unwrap() + 1;
+            run(&self.pair.source, &format!("topics trim c --before {end}"));
+        }
         self.finish_mirror().fails_with("tombstones expired");
         self.pair
             .mirror("--topic c --verify")
@@ -335,7 +341,7 @@ fn each_record_arrives_once_or_the_mirror_fails_despite_faults_and_changes_on_bo
         for step in steps {
             history.produce_and_compact();
             match step {
-                0 => history.expire_a_tombstone(),
+                0 => history.expire_a_tombstone(false),
                 1 => history.exceed_request_limit(),
                 2 => history.exceed_timestamp_limit(),
                 _ if has_begun && history.rng.u8(..3) == 0 => history.tighten_settings(),
@@ -364,6 +370,8 @@ fn each_record_arrives_once_or_the_mirror_fails_despite_faults_and_changes_on_bo
         assert_eq!(values(&history.pair.target, "-g g"), unread);
         history.restore_source();
         history.check();
+        history.expire_a_tombstone(true);
+        run(&history.pair.target, "topics trim c --before latest");
         history.trim_both_sides();
     }
 }
