@@ -13,7 +13,7 @@ use super::offset_map::OffsetMap;
 use super::placement::{History, InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES, request_bytes};
 use super::state::State;
-use super::topics::{SCHEMAS, TopicPlan, foreign_records};
+use super::topics::{TopicPlan, foreign_records};
 use super::{Session, wall_ms};
 use crate::format::batch::BatchHead;
 use crate::protocol::wire::Uuid;
@@ -659,11 +659,6 @@ impl Session<'_> {
         let mut chunks = Vec::new();
         for (source, cursor) in &self.cursors {
             let start = cursor.source_start;
-            if *cursor.target.topic == *SCHEMAS && start > 0 && cursor.target_end == 0 {
-                self.state.fail(format!(
-                    "the source has deleted the first records of {SCHEMAS}, so the target may give their ids to other schemas; on the source, register a schema with a higher id in the mode IMPORT"
-                ));
-            }
             if cursor.position < start
                 && let Some(placement) = self.state.journal.placements.get(&cursor.target)
             {

@@ -36,7 +36,7 @@ impl TopicPlan {
 }
 
 /// The state of a schema registry. Its copy gives the target the same ids.
-pub(super) const SCHEMAS: &str = "_schemas";
+const SCHEMAS: &str = "_schemas";
 
 pub(super) fn foreign_records(partition: &Partition) -> Error {
     let fatal = |advice| {
@@ -79,6 +79,13 @@ impl Session<'_> {
         names.retain(|name| !stopped.contains_key(&self.options.target_name(name)));
         let is_hopeless =
             names.len() < selected && stopped.values().all(|stop| stop.0 != Cause::Transient);
+        let schemas = Partition::new(SCHEMAS, 0);
+        let has_schemas = copies_schemas && names.iter().any(|name| name == SCHEMAS);
+        if has_schemas && self.source.offset(&schemas, Bound::Start)? > 0 {
+            self.state.fail(format!(
+                "the source has deleted the first records of {SCHEMAS}, so the target may give their ids to other schemas; after --finish, register a schema there with an id above all earlier ones in the mode IMPORT"
+            ));
+        }
         let traced = self.trace(&names)?;
         if traced.is_empty() && is_hopeless {
             return Err(Error::Fatal("every topic has failed".to_owned()));

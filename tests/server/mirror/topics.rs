@@ -182,7 +182,8 @@ fn a_registry_that_has_lost_its_ids_is_not_copied_silently() {
     let pair = Pair::start();
     produce(&pair.source, "_schemas", 0..1);
     run(&pair.source, "topics trim _schemas --before latest");
-    for flags in ["", "--finish"] {
+    produce(&pair.source, "_schemas", 1..2);
+    for flags in ["--dry-run", "", "", "--verify", "--finish"] {
         pair.mirror(flags).fails_with("first records of _schemas");
     }
 }
