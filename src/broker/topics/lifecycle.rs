@@ -417,19 +417,17 @@ impl<F: Fs> Store<F> {
 
     /// Refuses to delete records to which the built-in registry may have added, because it would give their ids to other schemas.
     pub(in crate::broker) fn schemas_refusal(&self, request: &Request<'_>) -> Option<RequestError> {
-        let is_schemas = |topic| topic == SCHEMAS_TOPIC.as_bytes();
-        let log = || self.log(*self.partition_keys(SCHEMAS_TOPIC).first()?);
-        let is_empty = || log().is_none_or(|log| !log.is_offline() && log.log_end_offset() == 0);
-        let is_in_use = |topic| is_schemas(topic) && self.reserves_schemas && !is_empty();
         let deletes = |it: &(&str, &str)| it.0 == "cleanup.policy" && it.1 != "compact";
-        let is_refused = match request {
-            Request::Trim(Target { topic, .. }, _) => {
-                is_in_use(*topic) || is_schemas(*topic) && self.owns_schemas()
-            }
-            Request::Delete(topic) | Request::Partitions(topic, _) => is_in_use(topic),
-            Request::Alter { topic, configs } => is_in_use(topic) && configs.iter().any(deletes),
-            _ => false,
+        let topic = match request {
+            Request::Trim(Target { topic, .. }, _) | Request::Partitions(topic, _) => topic,
+            Request::Delete(topic) if self.reserves_schemas => topic,
+            Request::Alter { topic, configs } if configs.iter().any(deletes) => topic,
+            _ => return None,
         };
+        let log = self.log(*self.partition_keys(SCHEMAS_TOPIC).first()?)?;
+        let is_refused = *topic == SCHEMAS_TOPIC.as_bytes()
+            && (self.reserves_schemas || self.owns_schemas())
+            && (log.is_offline() || log.log_end_offset() > 0);
         let message = "_schemas cannot be trimmed, deleted, or given more partitions or another cleanup.policy, because the registry would lose its ids; delete subjects in the registry instead, or start the broker without --http-writes to delete the topic";
         is_refused.then(|| invalid_request(message))
     }

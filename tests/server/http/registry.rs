@@ -345,6 +345,10 @@ fn the_topic_loses_its_records_only_while_the_registry_is_read_only() {
     server.stop();
     let server = Server::start(&dir.path().join("data"), &[]);
     script(&server, r#"GET /subjects => ["s","t"]"#);
+    for policy in ["delete", "compact,delete", "default"] {
+        let line = format!("ALTER _schemas cleanup.policy={policy}");
+        assert!(server.client().ask(&line).starts_with("ERR"), "{line}");
+    }
     assert!(server.client().ask("DELETE _schemas").starts_with("OK"));
     script(&server, "GET /subjects => []");
 }
@@ -646,5 +650,23 @@ fn a_trim_never_frees_an_id() {
         PUT /mode/t {"mode":"IMPORT"} => {}
         POST /subjects/t/versions {"schema":$B,"id":100} => {"id":100}
         POST /subjects/u/versions $INT => {"id":101}"#,
+    );
+}
+
+#[test]
+fn the_records_that_survive_a_trim_do_not_reveal_the_highest_id() {
+    let (dir, server) = start(&[]);
+    let records = r#"{"keytype":"SCHEMA","subject":"lost","version":1,"magic":1} {"id":2,"schema":$A}
+        {"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"id":1,"schema":$INT,"deleted":true}
+        {"keytype":"NOOP","magic":0,"highestIdOf":".c"} {"id":7}"#;
+    append(dir.path(), &server, records);
+    assert!(server.client().ask("TRIM _schemas 1").starts_with("OK"));
+    server.stop();
+    script(
+        &Server::start(&dir.path().join("data"), WRITES),
+        r#"POST /subjects/t/versions $B => !42205 could be given twice
+        DELETE /subjects/s?permanent=true => [1]
+        POST /subjects/t/versions $B => !42205 could be given twice
+        POST /subjects/:.c:t/versions $B => {"id":8}"#,
     );
 }

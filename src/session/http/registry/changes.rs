@@ -108,7 +108,6 @@ impl<F: Fs> Call<'_, F> {
     ) -> Handled {
         let mut records = Vec::new();
         if last.is_deleted {
-            records = self.replica.reserve(last.context(), last.id);
             for version in versions.iter().rev() {
                 let key = Key::DeletedId(subject.clone(), version.id);
                 let references = version.content.references.iter();

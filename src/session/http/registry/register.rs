@@ -347,10 +347,11 @@ impl<'a, F: Fs> Call<'a, F> {
     /// The id that the schema has in other subjects of its context, or else a new one.
     fn id_for(&self, new: &Version) -> Result<i32, Stop> {
         let (state, context) = (self.state, new.context());
-        if self.replica.is_trimmed && state.highest_ids.is_empty() {
+        // Other records that remain may have lower ids than the deleted ones.
+        if self.replica.is_trimmed && !self.replica.stored_highest_ids.contains_key(context) {
             return Err(refusal!(
                 NotPermitted,
-                "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
+                "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones of this context in the mode IMPORT"
             ));
         }
         // A record names no context, and any subject's id may be in any topic.

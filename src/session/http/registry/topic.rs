@@ -107,7 +107,7 @@ pub(super) struct Replica {
     /// Whether the first records of the topic are deleted.
     pub(super) is_trimmed: bool,
     /// The ids of the [`Key::HighestId`] records.
-    stored_highest_ids: BTreeMap<String, i32>,
+    pub(super) stored_highest_ids: BTreeMap<String, i32>,
     /// The bytes that other registries have written for a key, if ours differ.
     spellings: BTreeMap<Key, BTreeSet<Vec<u8>>>,
 }
@@ -222,7 +222,7 @@ impl Replica {
             .collect()
     }
 
-    /// What must precede a record that uses or deletes an id of the context. A crash between them only skips an id.
+    /// What must precede a record that uses an id of the context. A crash between them only skips an id.
     pub(super) fn reserve(&self, context: &str, id: i32) -> Vec<SchemaRecord> {
         let highest = self.state.highest_ids.get(context);
         let mut records = Vec::new();
