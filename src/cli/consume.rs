@@ -383,7 +383,7 @@ impl<'a> Run<'a> {
     fn decode(&mut self, record: &Fetched<'_>, part: &'static str) -> Result<Decoded, Stop> {
         let is_hidden = part == "key" && self.form == Form::Value && self.args.format.is_none();
         while let Some(decoder) = self.decoder.as_mut().filter(|_| !is_hidden) {
-            match decoder.decode(record, part) {
+            match decoder.decode(record, part, self.args.context.as_deref()) {
                 Ok(Some(Err(reason))) if self.form != Form::Json => {
                     let message = format!("the {part} is not decoded: {reason}");
                     self.report(record.partition, record.offset, &message);

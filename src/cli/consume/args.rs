@@ -95,6 +95,10 @@ pub struct Args {
     #[arg(long, conflicts_with = "exec")]
     pub(super) decode: bool,
 
+    /// Decode with the schemas of this context only; . is the default context
+    #[arg(long, value_name = "NAME", requires = "decode")]
+    pub(super) context: Option<String>,
+
     /// Exit with 1 if no record arrives for this long, such as 5s; a bare number is milliseconds
     #[arg(long, value_name = "DURATION", value_parser = online::milliseconds)]
     pub(super) timeout: Option<u64>,

@@ -24,8 +24,8 @@ pub(crate) type Decoded = Option<Result<(i32, String), String>>;
 
 pub(crate) struct Decoder {
     endpoint: Endpoint,
-    /// By subject too, because each may be in another context.
-    schemas: HashMap<(String, SchemaId), (Instant, Loaded)>,
+    /// By the subjects of the topic and of a dead letter's original topic too, because each may be in another context.
+    schemas: HashMap<([String; 2], SchemaId), (Instant, Loaded)>,
 }
 
 impl Decoder {
@@ -34,11 +34,12 @@ impl Decoder {
         Self { endpoint, schemas }
     }
 
-    /// `part` is `key` or `value`.
+    /// `part` is `key` or `value`. `context` is the same in each call.
     pub(crate) fn decode(
         &mut self,
         record: &Fetched<'_>,
         part: &'static str,
+        context: Option<&str>,
     ) -> Result<Decoded, Error> {
         let (bytes, header) = match part {
             "key" => (record.key, KEY_HEADER),
@@ -52,14 +53,16 @@ impl Decoder {
             let is_plain = part == "key" || bytes.is_none();
             return Ok((!is_plain).then(|| Err("it has no schema id".to_owned())));
         };
-        // A dead letter has the schemas of its original topic.
         let original = last("__dlq.errors.topic").and_then(|name| str::from_utf8(name).ok());
-        let subject = format!("{}-{part}", original.unwrap_or(record.topic));
-        let key = (subject, framed.id);
+        let topics = [record.topic, original.unwrap_or(record.topic)];
+        let key = (topics.map(|topic| format!("{topic}-{part}")), framed.id);
         let is_fresh =
             |(since, found): &(Instant, Loaded)| found.is_ok() || since.elapsed() < RETRY;
         if !self.schemas.get(&key).is_some_and(is_fresh) {
-            let query = format!("unambiguous=true&subject={}", escaped(&key.0));
+            let [subject, original] = key.0.each_ref().map(|name| escaped(name));
+            let context = context.map(|it| format!(":.{}:", escaped(it.trim_start_matches('.'))));
+            let subject = context.unwrap_or_default() + &subject;
+            let query = format!("unambiguous=true&subject={subject}&original={original}");
             let path = match framed.id {
                 SchemaId::Id(id) => format!("/schemas/ids/{id}?{query}"),
                 SchemaId::Guid(guid) => format!("/schemas/guids/{guid}?{query}"),
@@ -71,7 +74,7 @@ impl Decoder {
             self.schemas.insert(key.clone(), (Instant::now(), schema));
         }
         Ok(self.schemas.get(&key).map(|(_, schema)| {
-            let (id, schema) = schema.as_ref().map_err(String::clone)?;
+            let (id, schema, _) = schema.as_ref().map_err(String::clone)?;
             let json = schema.decode(&framed, DECODED_BYTES_MAX);
             Ok((*id, json.map_err(|error| format!("schema {id}: {error}"))?))
         }))
@@ -119,14 +122,15 @@ impl Encoder {
         message: Option<String>,
     ) -> Result<Self, Failure> {
         let path = format!("/subjects/{}/versions/latest", escaped(subject));
-        let schema = load(endpoint, &path)?.map_err(Failure::Failed)?;
-        let path = format!("/schemas/ids/{}?subject={}", schema.0, escaped(of_records));
-        if !load(endpoint, &path)?.is_ok_and(|(_, found)| found.stored() == schema.1.stored()) {
+        let (id, schema, imports) = load(endpoint, &path)?.map_err(Failure::Failed)?;
+        let path = format!("/schemas/ids/{id}?subject={}", escaped(of_records));
+        let found = load(endpoint, &path)?;
+        if !found.is_ok_and(|found| found.1.stored() == schema.stored() && found.2 == imports) {
             return Err(Failure::Failed(format!(
-                "consumers would not find this schema by its id {}, which holds only in its context or is claimed twice; register it as {of_records}",
-                schema.0
+                "consumers would not find this schema by its id {id}, which holds only in its context or is claimed twice; register it as {of_records}"
             )));
         }
+        let schema = (id, schema);
         Ok(Self { schema, message })
     }
 

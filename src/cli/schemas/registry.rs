@@ -103,8 +103,8 @@ fn parse<T: DeserializeOwned>(response: &[u8]) -> std::io::Result<Result<T, Erro
         .ok_or_else(|| Error::Protocol("the broker has no schema registry; upgrade it".to_owned())))
 }
 
-/// A schema with its id, or why it cannot be used.
-pub(super) type Loaded = Result<(i32, Schema), String>;
+/// A schema with its id and the names and texts of its references, or why it cannot be used.
+pub(super) type Loaded = Result<(i32, Schema, Vec<(String, String)>), String>;
 
 /// Fetches and parses the schema at a path, with its references.
 pub(super) fn load(endpoint: &Endpoint, path: &str) -> Result<Loaded, Error> {
@@ -119,10 +119,10 @@ pub(super) fn load(endpoint: &Endpoint, path: &str) -> Result<Loaded, Error> {
     let Some(language) = Language::from_name(&root.schema_type) else {
         return Ok(Err(format!("the type {:?} is unknown", root.schema_type)));
     };
-    let imports = imports.iter().map(|(name, text)| Import { name, text });
-    let schema = Schema::load(language, &root.schema, &imports.collect::<Vec<_>>());
+    let borrowed = imports.iter().map(|(name, text)| Import { name, text });
+    let schema = Schema::load(language, &root.schema, &borrowed.collect::<Vec<_>>());
     let schema = schema.map_err(|error| format!("schema {}: {error}", root.id));
-    Ok(schema.map(|schema| (root.id, schema)))
+    Ok(schema.map(|schema| (root.id, schema, imports)))
 }
 
 /// Adds the names and texts of its references to `imports`, dependencies first.

@@ -52,8 +52,8 @@ fn only_an_import_takes_an_id_that_another_schema_has_in_any_context() {
         POST /schemas/ids/4/decode?subject=t-value [] => {"subject":"com.AB"}
         PUT /mode/:.c: {"mode":"IMPORT"} => {}
         POST /subjects/:.c:u-value/versions {"schema":$B,"id":1} => {"id":1}
-        POST /schemas/ids/1/decode?subject=u-value [] => {"subject":":.c:u-value"}
-        POST /schemas/ids/1/decode?subject=t-value [] => {"subject":"com.A"}"#,
+        POST /schemas/ids/1/decode?subject=u-value [] => !40403 com.A
+        POST /schemas/ids/1/decode?subject=t-value [] => !40403 :.c:u-value"#,
     );
 }
 
@@ -101,10 +101,10 @@ fn a_record_is_not_decoded_if_two_schemas_claim_its_id() {
         &server,
         &format!(
             r#"POST /schemas/ids/1/decode?subject=t-value [] => !40403 to another schema
-        POST /schemas/ids/1/decode?subject=other [] => {{"subject":"t-value"}}
+        POST /schemas/ids/1/decode?subject=other [] => !40403 to another schema
         GET /schemas/ids/1?subject=t-value => {{"schema":$A}}
         POST /schemas/ids/2/decode?subject=other [] => !40403 to another schema
-        POST /schemas/ids/2/decode?subject=twin [] => {{"subject":"twin"}}
+        POST /schemas/ids/2/decode?subject=twin [] => !40403 to another schema
         POST /schemas/ids/3/decode?subject=u [] => !40403 to another schema
         POST /schemas/guids/{guid}/decode [] => !40403 to another schema"#
         ),
@@ -236,4 +236,77 @@ fn a_dead_letter_is_decoded_with_the_schemas_of_its_original_topic() {
     run(dir.path(), &server, "produce dead --json", &letters);
     let decoded = run(dir.path(), &server, "consume dead --decode", "");
     assert_eq!(decoded, "{\"b\":1}\n{\"a\":1}\n");
+}
+
+/// The field is 1 under both `$A` and `$B`.
+const RECORD: &str = r#"{"value_base64":"AAAAAAEC"}"#;
+const DEAD_LETTER: &str = r#"{"value_base64":"AAAAAAEC","headers":[["__dlq.errors.topic","t"]]}"#;
+
+#[test]
+fn a_subject_that_names_no_topic_competes_with_an_import_until_a_context_is_chosen() {
+    let (dir, server) = start(WRITES);
+    let run = |command: &str, input| run(dir.path(), &server, command, input);
+    script(&server, r#"POST /subjects/com.A/versions $A => {"id":1}"#);
+    run("produce dead --json", DEAD_LETTER);
+    script(
+        &server,
+        r#"PUT /mode/:.c: {"mode":"IMPORT"} => {}
+        POST /subjects/:.c:t-value/versions {"schema":$B,"id":1} => {"id":1}
+        GET /schemas/ids/1?subject=t-value => {"schema":$B}"#,
+    );
+    run("produce t --json", RECORD);
+    for topic in ["dead", "t"] {
+        let line = run(&format!("consume {topic} --decode --json"), "");
+        for part in ["value_error", ":.c:t-value", "com.A", "--context"] {
+            assert!(line.contains(part), "{line}");
+        }
+        let within = |context| run(&format!("consume {topic} --decode --context {context}"), "");
+        assert_eq!([".", ".c"].map(within), ["{\"a\":1}\n", "{\"b\":1}\n"]);
+    }
+}
+
+#[test]
+fn a_dead_letter_that_was_copied_with_a_prefix_gets_no_unrelated_schema() {
+    let (decoded, refused) = (r#""value":{"b":1}"#, "value_error");
+    for (existing, imported, expected) in [
+        ("u", "old.dead", decoded),
+        ("u", "old.t", decoded),
+        ("u", "elsewhere", refused),
+        ("t", "old.t", refused),
+    ] {
+        let (dir, server) = start(WRITES);
+        script(
+            &server,
+            &format!(
+                r#"POST /subjects/{existing}-value/versions $A => {{"id":1}}
+                PUT /mode/:.c: {{"mode":"IMPORT"}} => {{}}
+                POST /subjects/:.c:{imported}-value/versions {{"schema":$B,"id":1}} => {{"id":1}}"#
+            ),
+        );
+        run(dir.path(), &server, "produce old.dead --json", DEAD_LETTER);
+        let line = run(dir.path(), &server, "consume old.dead --decode --json", "");
+        assert!(line.contains(expected), "{existing}, {imported}: {line}");
+    }
+}
+
+#[test]
+fn produce_refuses_an_id_that_has_other_references_for_the_topic() {
+    let (dir, server) = start(WRITES);
+    let user = r#""schema":$USER,"references":[{"name":"R","subject":"r","version":1}]"#;
+    script(
+        &server,
+        &format!(
+            r#"POST /subjects/r/versions $A => {{"id":1}}
+            POST /subjects/t-value/versions {{{user}}} => {{"id":2}}
+            PUT /mode/:.c: {{"mode":"IMPORT"}} => {{}}
+            POST /subjects/:.c:r/versions {{"schema":$B,"id":9}} => {{}}
+            POST /subjects/:.c:u-value/versions {{{user},"id":2}} => {{}}"#
+        ),
+    );
+    let produce = |topic| {
+        let command = format!("produce {topic} --schema :.c:u-value");
+        run(dir.path(), &server, &command, r#"[{"b":1}]"#)
+    };
+    assert!(produce("t").contains("would not find this schema"));
+    assert_eq!(produce("u"), "");
 }

@@ -38,7 +38,6 @@ function framed(/** @type {string} */ topic, /** @type {LogRecord[]} */ records)
   const groups = new Map();
   for (const record of records) {
     const last = (/** @type {string} */ wanted) => record.headers?.findLast((/** @type {string[]} */ [name]) => name === wanted);
-    // A dead letter has the schemas of its original topic.
     const original = encodeURIComponent(last('__dlq.errors.topic')?.[1] ?? topic);
     for (const part of ['key', 'value']) {
       const named = last(`__${part}_schema_id`);
@@ -48,7 +47,7 @@ function framed(/** @type {string} */ topic, /** @type {LogRecord[]} */ records)
       const path = bytes !== null && pathOf(header ?? bytes);
       if (!path) continue;
       const item = { record, part, bytes, header };
-      const url = `schemas/${path}/decode?subject=${original}-${part}`;
+      const url = `schemas/${path}/decode?subject=${topic}-${part}&original=${original}-${part}`;
       if (record[`${part}_bytes`]) keep(item, { error: 'it is longer than 64 KiB; use mini-broker consume --decode' });
       else groups.set(url, [...groups.get(url) ?? [], item]);
     }

@@ -13,17 +13,15 @@ use crate::schema::{Guid, Language};
 
 use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
 use super::state::{Content, Version};
-use super::subject::{DEFAULT_CONTEXT, context_of, is_copy, qualify, resource, split};
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
 use super::tasks::Work;
 
 /// Begins a `subjectPrefix` that applies in all contexts.
 const ALL_CONTEXTS: &str = ":*:";
 
-fn ambiguous(id: impl std::fmt::Display) -> Stop {
-    refusal!(
-        NoSchema,
-        "id {id} also belongs or belonged to another schema"
-    )
+fn ambiguous(id: impl std::fmt::Display, advice: &str) -> Stop {
+    let message = format!("id {id} also belongs or belonged to another schema{advice}");
+    Stop::Refused(Code::NoSchema, message)
 }
 
 impl<'a, F: Fs> Call<'a, F> {
@@ -122,33 +120,48 @@ impl<'a, F: Fs> Call<'a, F> {
     /// The version that an id means. Ids count in a context, which the subject may name.
     ///
     /// A client gets the subject's own version, and else that of the context, whatever other schemas claim the id. A decoder, which is `is_strict`,
-    /// does not know the producer's context, and gets no guess.
-    fn resolve(&self, text: &str, subject: &str, is_strict: bool) -> Result<&'a Version, Stop> {
+    /// gets it only if no other schema with the id can be in the topic. A record names no context, so all count unless the request names one.
+    fn resolve(&self, text: &str, given: &str, is_strict: bool) -> Result<&'a Version, Stop> {
+        let subject = &*qualify(&self.request.context, given);
         let (state, (context, name)) = (self.state, split(subject));
         let id = text.parse().map_err(|_| self.not_found(text, None))?;
+        let spans_contexts = context == DEFAULT_CONTEXT && (!is_strict || given == name);
+        let in_scope = |other: &str| spans_contexts || context_of(other) == context;
+        // A dead letter also has the subject of its original topic, to which a mirror may have added the prefix of this topic.
+        let original = self.parameter("original").filter(|it| *it != name);
+        let is_original = |other: &str| {
+            let prefix = original.and_then(|original| other.strip_suffix(original));
+            prefix.is_some_and(|prefix| name.starts_with(split(prefix).1))
+        };
         let has_name = !name.is_empty() && self.sees(subject);
-        let is_named = |other: &str| has_name && (other == subject || is_copy(other, subject));
+        let is_named = |other: &str| has_name && (split(other).1 == name || is_original(other));
+        let is_usable = |it: &&Version| in_scope(&it.subject) && self.sees(&it.subject);
         let own = state.versions(subject, true).rfind(|own| own.id == id);
         let own = own.filter(|_| has_name);
-        let named = || state.with_id(id).find(|copy| is_named(&copy.subject));
-        let version = own.or_else(|| has_name.then(named)?).or_else(|| {
-            let mut near = state.holders(context, id);
-            near.find(|version| !state.is_disputed(version) && self.sees(&version.subject))
-        });
+        let usable = || state.with_id(id).filter(is_usable);
+        let version = own
+            .or_else(|| has_name.then(|| usable().find(|it| is_named(&it.subject)))?)
+            .or_else(|| usable().find(|it| it.context() == context && !state.is_disputed(it)));
         let hidden = || self.not_found(text, state.holders(context, id).next());
         let version = version.ok_or_else(hidden)?;
-        let spans_context = is_strict && !is_named(&version.subject);
-        let counts = |other: &str| is_named(other) || spans_context && context_of(other) == context;
+        // Records get copied, so the subjects of other topics are ruled out only by one of this topic.
+        let names_topic = |other: &str| other.ends_with("-key") || other.ends_with("-value");
+        let is_ruled_out = |other: &str| names_topic(other) && is_named(&version.subject);
+        let fits = |other: &str| is_named(other) || is_strict && !is_ruled_out(other);
+        let counts = |other: &str| in_scope(other) && fits(other);
         if (is_strict || has_name && own.is_none()) && self.has_rival(version, id, counts) {
-            return Err(ambiguous(id));
+            let subjects = usable().map(|it| &it.subject).filter(|it| fits(it));
+            let subjects: Vec<_> = subjects.take(8).collect();
+            let advice = format!("; choose among {subjects:?} with consume --decode --context");
+            return Err(ambiguous(id, if is_strict { &advice } else { "" }));
         }
         Ok(version)
     }
 
     pub(super) fn by_id(&mut self, text: &str, rest: &[&str]) -> Handled {
         let subject = self.parameter("subject").unwrap_or_default();
+        let version = self.resolve(text, subject, self.is_for_decoder(rest))?;
         let subject = qualify(&self.request.context, subject);
-        let version = self.resolve(text, &subject, self.is_for_decoder(rest))?;
         if rest.is_empty() && version.context() != context_of(&subject) {
             // The client would look for the references of a copy in its own context.
             let mut shown = version.clone();
@@ -184,7 +197,7 @@ impl<'a, F: Fs> Call<'a, F> {
             && (users().any(|other| self.differ(other, version))
                 || former.any(|((_, subject), guid)| self.differed(subject, *guid, version)))
         {
-            return Err(ambiguous(version.guid));
+            return Err(ambiguous(version.guid, ""));
         } else if rest != ["ids"] {
             return self.show(version, rest);
         }

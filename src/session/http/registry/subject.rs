@@ -32,14 +32,9 @@ pub(super) fn is_in(subject: &str, scope: &str) -> bool {
     subject == scope || qualify(context_of(subject), "") == scope
 }
 
-/// Whether `subject` is `plain` in another context. The consumer of a copied topic knows only the plain name.
-pub(super) fn is_copy(subject: &str, plain: &str) -> bool {
-    subject != plain && split(subject).1 == plain
-}
-
-/// Whether a lookup by one of the subjects finds the ids of both.
+/// Whether a lookup by one of the subjects finds the ids of both. The consumer of a copied topic knows only the plain name.
 pub(super) fn share_ids(a: &str, b: &str) -> bool {
-    context_of(a) == context_of(b) || is_copy(a, b) || is_copy(b, a)
+    context_of(a) == context_of(b) || split(a).1 == b || split(b).1 == a
 }
 
 /// What a subject's permissions are those of.
