@@ -74,6 +74,9 @@ impl Faults {
         sim.configure("log.initial.task.delay.ms", "100");
         sim.configure("log.retention.check.interval.ms", "900");
         sim.configure("log.cleaner.backoff.ms", "300");
+        if sim.one_in(5) {
+            sim.configure("flush.messages", sim.pick(&["1", "3"]));
+        }
         sim.trace(format_args!("{:?}", sim.settings.borrow()));
         if sim.one_in(2) {
             sim.disk.borrow().files.ignore_sync_all();

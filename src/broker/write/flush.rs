@@ -252,8 +252,10 @@ impl<F: Fs> Store<F> {
 
     /// Whether the partition must be synced before its appends are acknowledged: otherwise a power cut could tear a transaction that commits later.
     pub(in crate::broker) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
-        self.settings.fsync != FsyncPolicy::Never
-            && self.log(key).is_some_and(Log::has_unsynced_transaction)
+        // Under `never` too, a failed log may lose a marker when it reopens.
+        let is_never = self.settings.fsync == FsyncPolicy::Never;
+        self.log(key)
+            .is_some_and(|log| (!is_never || log.has_failed()) && log.has_unsynced_transaction())
     }
 
     /// If the log has found the disk full, has the next tick after a pause try whether there is room.

@@ -181,10 +181,13 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// Writes a state log now, and syncs it unless the policy is `never`.
     fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), RequestError> {
-        if let Some(key) = self.store.state_partition(log) {
-            self.store.written(key)?;
-        }
+        let Some(key) = self.store.state_partition(log) else {
+            return self.store.check_state_logs();
+        };
+        self.store.written(key)?;
         if self.store.settings.fsync == FsyncPolicy::Never {
+            // Markers follow at once, and a log that fails keeps only what is published.
+            self.store.publish(key);
             return self.store.check_state_logs();
         }
         self.store

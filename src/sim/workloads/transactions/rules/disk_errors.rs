@@ -6,6 +6,7 @@ use crate::fs::fault::FaultKind;
 use crate::record::TxnOutcome::Commit;
 use crate::sim::disk::Burst;
 use crate::sim::world::Crash;
+use crate::storage::FsyncPolicy;
 
 impl Scene {
     fn fail_sync_after(&self, skip: u32) {
@@ -88,4 +89,32 @@ fn a_failed_sync_at_startup_does_not_tear_the_open_transaction() {
             }
         }
     });
+}
+
+#[test]
+fn a_commit_under_never_stays_whole_if_the_syncs_of_flush_messages_fail() {
+    for (skip, failures) in (0..6).flat_map(|skip| [(skip, 1), (skip, 2), (skip, 4)]) {
+        for own in ["1", "1000"] {
+            run(async move |s| {
+                s.sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+                s.sim.configure("flush.messages", "1");
+                s.restart(None).await;
+                s.pipeline(&format!("ALTER txn flush.messages={own}\nCOMMIT a txn/0 0"))
+                    .await;
+                s.send(FIRST, "x").await;
+                s.send(SECOND, "x").await;
+                s.producer.stage(&mut s.kafka, 1).await.unwrap();
+                s.fail_sync_after(skip);
+                s.sim.disk.borrow_mut().bursts[0].failures = failures;
+                let is_committed = s.end(Commit).await.is_ok();
+                s.end_failure();
+                s.sim.sleep(10_000).await;
+                let outputs = [s.values(FIRST).await.len(), s.values(SECOND).await.len()];
+                let input = usize::from(committed(&mut s.text, "a").await == Some(1));
+                let case = format!("sync {skip}, {failures} failures, flush.messages={own}");
+                assert_eq!(outputs, [input; 2], "{case}");
+                assert!(input == 1 || !is_committed, "{case}");
+            });
+        }
+    }
 }
