@@ -580,3 +580,24 @@ fn a_wrong_append_time_deletes_nothing_while_a_full_disk_prevents_an_index_rebui
     rig.later(HOUR);
     assert_eq!(rig.values("a").len(), 3);
 }
+
+#[test]
+fn a_backup_ends_before_a_record_that_a_failed_sync_refused() {
+    let mut rig = rig(&[]);
+    rig.create("a", 1, &[]);
+    rig.put("a", "x");
+    rig.later(second() * 100);
+    // The write succeeds.
+    rig.fail_at(1, FaultKind::Io);
+    rig.append("a", None, "refused").unwrap();
+    rig.turn();
+    assert_eq!(rig.values("a"), ["x"]);
+    let _lock = rig.mem.lock(Path::new("/data/topics")).unwrap();
+    rig.later(second() * 100);
+    let text = crate::fs::read_file(&rig.mem, Path::new("/data/backup-ends"), 1000).unwrap();
+    assert!(
+        text.ends_with(b" 0 0 1 0 37\nend\n"),
+        "{}",
+        text.escape_ascii()
+    );
+}

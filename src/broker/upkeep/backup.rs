@@ -114,8 +114,8 @@ impl<F: Fs> Store<F> {
             } else {
                 u128::from_be_bytes(topic.uuid)
             };
-            let (start, end) = (log.log_start_offset(), log.written_offset());
-            let (base, bytes) = log.written_position();
+            let (start, last) = (log.log_start_offset(), log.accepted_end());
+            let (end, base, bytes) = (last.offset, last.base, last.position);
             // Writing to a String cannot fail.
             let _ = writeln!(text, "{name} {id:x} {number} {start} {end} {base} {bytes}");
         }

@@ -9,12 +9,12 @@ use crate::storage::FsyncPolicy;
 
 /// A place in a log: an offset, and where its entry starts or will start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::storage) struct Mark {
-    pub(in crate::storage) offset: i64,
+pub(crate) struct Mark {
+    pub(crate) offset: i64,
     /// The segment.
-    pub(in crate::storage) base: i64,
+    pub(crate) base: i64,
     /// Bytes from the start of the segment's log.
-    pub(in crate::storage) position: u64,
+    pub(crate) position: u64,
 }
 
 /// The four ends of a log, and the one that it was opened with.

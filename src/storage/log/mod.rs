@@ -460,11 +460,6 @@ impl<F: Fs> Log<F> {
         self.marks.written().offset
     }
 
-    /// The segment and the position in it that correspond to [`Log::written_offset`].
-    pub(crate) fn written_position(&self) -> (i64, u64) {
-        (self.active.base, self.active.written.bytes)
-    }
-
     /// The end of what is durable.
     pub fn durable_offset(&self) -> i64 {
         self.marks.durable().offset

@@ -177,16 +177,16 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Where the records of a failed log begin that were refused.
-    fn acknowledged_end(&self) -> Mark {
-        let (durable, published) = (self.marks.durable(), self.marks.published());
+    /// The end of the log, without the records that a failure has refused.
+    pub(crate) fn accepted_end(&self) -> Mark {
+        let (durable, written) = (self.marks.durable(), self.marks.written());
         let is_always = self.context.fsync == FsyncPolicy::Always;
-        if is_always && durable.base != self.marks.written().base {
-            self.marks.written()
-        } else if is_always || durable.offset >= published.offset {
+        if !self.has_failed() || is_always && durable.base != written.base {
+            written
+        } else if is_always || durable.offset >= self.marks.published().offset {
             durable
         } else {
-            published
+            self.marks.published()
         }
     }
 
@@ -194,7 +194,7 @@ impl<F: Fs> Log<F> {
         if self.is_offline() {
             return Ok(());
         }
-        let (durable, end) = (self.marks.durable(), self.acknowledged_end());
+        let (durable, end) = (self.marks.durable(), self.accepted_end());
         self.remove_refused(end)
             .map_err(Error::io("rollback", &self.dir))?;
         let first = self.floor_base(durable.offset).min(end.base);
@@ -247,7 +247,7 @@ impl<F: Fs> Log<F> {
         // No offset that a reader has seen is assigned again, so the epoch continues.
         log.epochs = std::mem::take(&mut self.epochs);
         log.segments.take_over_in_use(&mut self.segments);
-        let refused = self.acknowledged_end().offset;
+        let refused = self.accepted_end().offset;
         log.producers.await_refused(&self.producers, refused);
         // SYNC fails from now on if records are lost, so the partition must not look healthy.
         let has_lost = end.is_some() && report.damaged > 0;
