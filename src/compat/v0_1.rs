@@ -67,46 +67,31 @@ impl<F: Fs> Checkpoints<F> {
     }
 }
 
-impl OffsetRow {
-    /// The size of an entry.
-    #[doc(hidden)]
-    #[deprecated(note = "use `Row::BYTES`")]
-    pub const SIZE: usize = Self::BYTES;
+macro_rules! row_methods {
+    ($row:ty) => {
+        impl $row {
+            /// The size of an entry.
+            #[doc(hidden)]
+            #[deprecated(note = "use `Row::BYTES`")]
+            pub const SIZE: usize = Self::BYTES;
 
-    /// Decodes an entry.
-    #[doc(hidden)]
-    #[deprecated(note = "use `Row::read`")]
-    #[must_use]
-    pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
-        Self::read(&bytes.to_vec(), 0).unwrap_or_default()
-    }
+            /// Decodes an entry.
+            #[doc(hidden)]
+            #[deprecated(note = "use `Row::read`")]
+            #[must_use]
+            pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
+                Self::read(&bytes.to_vec(), 0).unwrap_or_default()
+            }
 
-    /// Not deprecated: it shadows [`Row::may_follow`], whose callers would get the warning.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn may_follow(&self, before: &Self) -> bool {
-        Row::may_follow(self, before)
-    }
+            /// Not deprecated: it shadows [`Row::may_follow`], whose callers would get the warning.
+            #[doc(hidden)]
+            #[must_use]
+            pub fn may_follow(&self, before: &Self) -> bool {
+                Row::may_follow(self, before)
+            }
+        }
+    };
 }
 
-impl TimeRow {
-    /// The size of an entry.
-    #[doc(hidden)]
-    #[deprecated(note = "use `Row::BYTES`")]
-    pub const SIZE: usize = Self::BYTES;
-
-    /// Decodes an entry.
-    #[doc(hidden)]
-    #[deprecated(note = "use `Row::read`")]
-    #[must_use]
-    pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
-        Self::read(&bytes.to_vec(), 0).unwrap_or_default()
-    }
-
-    /// Not deprecated: it shadows [`Row::may_follow`], whose callers would get the warning.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn may_follow(&self, before: &Self) -> bool {
-        Row::may_follow(self, before)
-    }
-}
+row_methods!(OffsetRow);
+row_methods!(TimeRow);
