@@ -197,7 +197,13 @@ fn records_that_fill_the_locks_use_one_delivery_per_worker_until_the_queue_moves
         let broker = with_jobs(&format!("true\n{}echo a\n", "exit 127\n".repeat(locks)));
         let configs = format!("record.locks={locks} share.delivery.count.limit={limit}");
         ask(&broker, &format!("QUEUE q share.partition.max.{configs}"));
-        let args = ["--exec", "exec sh", "--follow", "--dead-letter", "dead"];
+        let args = [
+            "--exec",
+            "job () { sh; }; job",
+            "--follow",
+            "--dead-letter",
+            "dead",
+        ];
         for _ in 0..limit {
             let result = ended(worker(&broker, &args));
             assert!(

@@ -245,9 +245,9 @@ pub(super) fn retry_delay(delivery: u32) -> Duration {
     Duration::from_secs(2_u64.saturating_pow(delivery.saturating_sub(1))).min(RETRY_DELAY_MAX)
 }
 
-/// False if the script's first word is a plain name or path that the shell cannot run.
+/// False if the script's first word is a plain name or path that the shell cannot run, and does not define a function.
 pub(super) fn has_program(script: &OsStr) -> bool {
-    const CHECK: &str = r#"set -f; set -- $0; case $1 in *[!A-Za-z0-9_./-]*) ;; */*) [ -f "$1" ] && [ -x "$1" ] ;; *) command -v "$1" ;; esac"#;
+    const CHECK: &str = r#"set -f; set -- $0; case $2 in \(*) exit 0; esac; case $1 in *[!A-Za-z0-9_./-]*) ;; */*) [ -f "$1" ] && [ -x "$1" ] ;; *) command -v "$1" ;; esac"#;
     let output = Command::new("sh").args(["-c", CHECK]).arg(script).output();
     output.is_ok_and(|output| output.status.success())
 }
