@@ -76,11 +76,12 @@ impl Cursor {
     /// Notes gaps before `end` if a tombstone for a key in the copy can have expired there. Its retention begins when compaction
     /// removes the key's other records, which is after the mirror has read one of them, and after it last caught up.
     pub(super) fn note_gaps(&self, history: &mut History, has_gaps: bool, end: i64) {
-        let retention = Duration::from_millis(self.plan.source_settings.tombstone_retention_ms());
-        let is_early = self.empty_at.is_some_and(|at| at.elapsed() < retention);
-        if has_gaps && self.target_end > 0 && !is_early {
+        let (caught_up_ms, retention_ms) = history.caught_up_ms;
+        let retention_ms = retention_ms.min(self.plan.source_settings.tombstone_retention_ms());
+        let is_early = |at: Instant| at.elapsed() < Duration::from_millis(retention_ms);
+        if has_gaps && self.target_end > 0 && !self.empty_at.is_some_and(is_early) {
             history.may_lack_tombstones = true;
-            if Duration::from_millis(wall_ms().abs_diff(history.caught_up_ms)) >= retention {
+            if wall_ms().abs_diff(caught_up_ms) >= retention_ms {
                 history.late_gaps_end = history.late_gaps_end.max(end);
             }
         }
@@ -594,7 +595,8 @@ impl Session<'_> {
         let mut entries = Vec::new();
         let mut allocated = None;
         let offsets = source_starts.iter().zip(target_ends);
-        for ((source, Cursor { target, .. }), (&start, &end)) in self.cursors.iter().zip(offsets) {
+        for ((source, cursor), (&start, &end)) in self.cursors.iter().zip(offsets) {
+            let (target, settings) = (&cursor.target, &cursor.plan.source_settings);
             if self.state.journal.placement(&self.target, target).is_some() {
                 continue;
             }
@@ -610,7 +612,7 @@ impl Session<'_> {
                 map: OffsetMap::at(start, 0),
                 ..Placement::default()
             };
-            first.history.caught_up_ms = wall_ms();
+            first.history.caught_up_ms = (wall_ms(), settings.tombstone_retention_ms());
             entries.extend(first.entries(target, &first));
         }
         self.state.journal.append(&mut self.target, entries)

@@ -344,8 +344,9 @@ impl Session<'_> {
                 continue;
             }
             // Rounding down spares the journal a write for each idle partition at each refresh.
-            let step = cursor.plan.source_settings.tombstone_retention_ms() / 16 + 1;
-            history.caught_up_ms = history.caught_up_ms.max(checked_ms / step * step);
+            let retention_ms = cursor.plan.source_settings.tombstone_retention_ms();
+            let rounded_ms = checked_ms - checked_ms % (retention_ms / 16 + 1);
+            history.caught_up_ms = (history.caught_up_ms.0.max(rounded_ms), retention_ms);
             let mut message = None;
             if history.may_lack_tombstones && !stale.contains(&copy) {
                 message = comparison.find_deleted_keys(&mut history)?;

@@ -103,8 +103,8 @@ pub(super) struct History {
     pub(super) has_diverged: bool,
     /// The source removed offsets of a compacted topic before they were read, and the keys have not been found equal since.
     pub(super) may_lack_tombstones: bool,
-    /// The copy has all that the source had at this time, in ms since 1970; 0 if that is unknown.
-    pub(super) caught_up_ms: u64,
+    /// When the copy last had all that the source had, in ms since 1970, and the `delete.retention.ms` of that time; 0 if that is unknown.
+    pub(super) caught_up_ms: (u64, u64),
     /// The end of the last read with gaps that came too late to rule out an expired tombstone, until the keys are compared.
     pub(super) late_gaps_end: i64,
     /// A run has seen a compacting policy on either side, so the copy may lack records under today's policy.

@@ -71,7 +71,7 @@ impl Session<'_> {
         let copies_schemas = self.options.prefix.is_empty() && self.options.selects(SCHEMAS);
         if !copies_schemas && self.source.partition_count(SCHEMAS) > 0 {
             self.state.warn_once(format!(
-                "the target's registry does not get the source's schemas, so ids in the copied records may be unknown or wrong there; copy {SCHEMAS} too, without --prefix"
+                "the target's registry does not get the source's schemas, so ids in the copied records may be unknown or wrong there; copy {SCHEMAS} too, without --prefix, or import them into a context if the target has its own"
             ));
         }
         let selected = names.len();

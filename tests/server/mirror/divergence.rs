@@ -183,6 +183,18 @@ fn an_expired_tombstone_is_reported_after_the_source_has_trimmed_its_key() {
 }
 
 #[test]
+fn a_longer_retention_of_tombstones_does_not_hide_one_that_has_expired() {
+    let pair = compacted_with_retention();
+    let alter = "topics alter t --config delete.retention.ms";
+    run(&pair.source, &format!("{alter}=0 {COMPACT_SOON}"));
+    pair.mirror("").output(0);
+    pair.delete_without_trace("t", || feed(&pair.source, "t -K :", "0:filler\n"));
+    run(&pair.source, "topics trim t --before 6");
+    run(&pair.source, &format!("{alter}=86400000"));
+    pair.mirror("").fails_with("their tombstones");
+}
+
+#[test]
 fn verify_finds_an_expired_tombstone_that_only_aborted_records_follow() {
     let pair = compacted_with_retention();
     run(
