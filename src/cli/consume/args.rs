@@ -96,7 +96,7 @@ pub struct Args {
     pub(super) decode: bool,
 
     /// Decode with the schemas of this context only; . is the default context
-    #[arg(long, value_name = "NAME", requires = "decode")]
+    #[arg(long, value_name = "NAME", requires = "decode", value_parser = context)]
     pub(super) context: Option<String>,
 
     /// Exit with 1 if no record arrives for this long, such as 5s; a bare number is milliseconds
@@ -135,4 +135,12 @@ fn script() -> impl TypedValueParser<Value = OsString> {
 fn forms() -> impl TypedValueParser<Value = Form> {
     PossibleValuesParser::new(["tsv", "json", "value"])
         .map(|name| Form::of(name.as_bytes()).unwrap_or_default())
+}
+
+/// Gives the prefix of a context's subjects.
+fn context(text: &str) -> Result<String, &'static str> {
+    let name = text.trim_matches(':').trim_start_matches('.');
+    let is_name = text == "." || crate::storage::data_dir::is_topic_name(name);
+    let advice = "give a context such as .old, or . for the default one";
+    is_name.then(|| format!(":.{name}:")).ok_or(advice)
 }

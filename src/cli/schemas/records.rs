@@ -34,7 +34,7 @@ impl Decoder {
         Self { endpoint, schemas }
     }
 
-    /// `part` is `key` or `value`. `context` is the same in each call.
+    /// `part` is `key` or `value`. `context`, a prefix of subjects, is the same in each call.
     pub(crate) fn decode(
         &mut self,
         record: &Fetched<'_>,
@@ -60,8 +60,7 @@ impl Decoder {
             |(since, found): &(Instant, Loaded)| found.is_ok() || since.elapsed() < RETRY;
         if !self.schemas.get(&key).is_some_and(is_fresh) {
             let [subject, original] = key.0.each_ref().map(|name| escaped(name));
-            let context = context.map(|it| format!(":.{}:", escaped(it.trim_start_matches('.'))));
-            let subject = context.unwrap_or_default() + &subject;
+            let subject = escaped(context.unwrap_or_default()) + &subject;
             let query = format!("unambiguous=true&subject={subject}&original={original}");
             let path = match framed.id {
                 SchemaId::Id(id) => format!("/schemas/ids/{id}?{query}"),

@@ -670,3 +670,17 @@ fn the_records_that_survive_a_trim_do_not_reveal_the_highest_id() {
         POST /subjects/:.c:t/versions $B => {"id":8}"#,
     );
 }
+
+#[test]
+fn a_permanent_deletion_stores_the_highest_id_that_another_registry_deleted() {
+    let (dir, server) = start(WRITES);
+    let key = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
+    let records = format!(
+        r#"{key} {{"id":3,"schema":$A}}
+        {key} {{"id":1,"schema":$INT,"deleted":true}}"#
+    );
+    append(dir.path(), &server, &records);
+    script(&server, "DELETE /subjects/s?permanent=true => [1]");
+    let stored = run(dir.path(), &server, "consume _schemas", "");
+    assert!(stored.lines().any(|line| line == r#"{"id":3}"#), "{stored}");
+}

@@ -106,6 +106,7 @@ fn a_record_is_not_decoded_if_two_schemas_claim_its_id() {
         POST /schemas/ids/2/decode?subject=other [] => !40403 to another schema
         POST /schemas/ids/2/decode?subject=twin [] => !40403 to another schema
         POST /schemas/ids/3/decode?subject=u [] => !40403 to another schema
+        POST /schemas/guids/{guid}/decode?subject=:.old:t-value [] => {{"subject":":.old:u"}}
         POST /schemas/guids/{guid}/decode [] => !40403 to another schema"#
         ),
     );
@@ -262,17 +263,18 @@ fn a_subject_that_names_no_topic_competes_with_an_import_until_a_context_is_chos
         }
         let within = |context| run(&format!("consume {topic} --decode --context {context}"), "");
         assert_eq!([".", ".c"].map(within), ["{\"a\":1}\n", "{\"b\":1}\n"]);
+        assert_eq!(within(":.c:"), within(".c"));
+        assert!(within(":.c:t-value").contains("give a context such as"));
     }
 }
 
 #[test]
 fn a_dead_letter_that_was_copied_with_a_prefix_gets_no_unrelated_schema() {
-    let (decoded, refused) = (r#""value":{"b":1}"#, "value_error");
-    for (existing, imported, expected) in [
-        ("u", "old.dead", decoded),
-        ("u", "old.t", decoded),
-        ("u", "elsewhere", refused),
-        ("t", "old.t", refused),
+    for (existing, imported) in [
+        ("u", "old.dead"),
+        ("u", "old.t"),
+        ("u", "elsewhere"),
+        ("t", "old.t"),
     ] {
         let (dir, server) = start(WRITES);
         script(
@@ -285,7 +287,12 @@ fn a_dead_letter_that_was_copied_with_a_prefix_gets_no_unrelated_schema() {
         );
         run(dir.path(), &server, "produce old.dead --json", DEAD_LETTER);
         let line = run(dir.path(), &server, "consume old.dead --decode --json", "");
-        assert!(line.contains(expected), "{existing}, {imported}: {line}");
+        assert!(
+            line.contains("value_error"),
+            "{existing}, {imported}: {line}"
+        );
+        let chosen = "consume old.dead --decode --context .c";
+        assert_eq!(run(dir.path(), &server, chosen, ""), "{\"b\":1}\n");
     }
 }
 
@@ -309,4 +316,22 @@ fn produce_refuses_an_id_that_has_other_references_for_the_topic() {
     };
     assert!(produce("t").contains("would not find this schema"));
     assert_eq!(produce("u"), "");
+}
+
+#[test]
+fn a_soft_delete_does_not_make_a_copy_of_a_schema_its_rival() {
+    let (_dir, server) = start(WRITES);
+    let user = r#""schema":$USER,"references":[{"name":"R","subject":"r","version":1}]"#;
+    script(
+        &server,
+        &format!(
+            r#"POST /subjects/r/versions $A => {{"id":1}}
+            POST /subjects/com.U/versions {{{user}}} => {{"id":2}}
+            PUT /mode/:.c: {{"mode":"IMPORT"}} => {{}}
+            POST /subjects/:.c:r/versions {{"schema":$A,"id":1}} => {{}}
+            POST /subjects/:.c:com.U/versions {{{user},"id":2}} => {{}}
+            DELETE /subjects/:.c:com.U/versions/1 => 1
+            POST /schemas/ids/2/decode?subject=t-value [] => {{"subject":"com.U"}}"#
+        ),
+    );
 }

@@ -108,6 +108,10 @@ impl<F: Fs> Call<'_, F> {
     ) -> Handled {
         let mut records = Vec::new();
         if last.is_deleted {
+            // After a trim, the highest id that remains may not be the highest that was given.
+            if !self.replica.is_trimmed {
+                records = self.replica.reserve(last.context(), last.id);
+            }
             for version in versions.iter().rev() {
                 let key = Key::DeletedId(subject.clone(), version.id);
                 let references = version.content.references.iter();

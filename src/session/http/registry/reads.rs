@@ -144,15 +144,19 @@ impl<'a, F: Fs> Call<'a, F> {
             .or_else(|| usable().find(|it| it.context() == context && !state.is_disputed(it)));
         let hidden = || self.not_found(text, state.holders(context, id).next());
         let version = version.ok_or_else(hidden)?;
-        // Records get copied, so the subjects of other topics are ruled out only by one of this topic.
+        // Records get copied, so the subjects of other topics are ruled out only by one of the topic that they were written to.
         let names_topic = |other: &str| other.ends_with("-key") || other.ends_with("-value");
-        let is_ruled_out = |other: &str| names_topic(other) && is_named(&version.subject);
+        let is_home = |it: &Version| split(&it.subject).1 == original.unwrap_or(name);
+        let has_home = has_name && usable().any(|it| is_home(it) && !self.differ(it, version));
+        let is_ruled_out = |other: &str| names_topic(other) && has_home;
         let fits = |other: &str| is_named(other) || is_strict && !is_ruled_out(other);
         let counts = |other: &str| in_scope(other) && fits(other);
         if (is_strict || has_name && own.is_none()) && self.has_rival(version, id, counts) {
             let subjects = usable().map(|it| &it.subject).filter(|it| fits(it));
             let subjects: Vec<_> = subjects.take(8).collect();
-            let advice = format!("; choose among {subjects:?} with consume --decode --context");
+            let advice = format!(
+                "; {subjects:?} have it, so choose a context, such as . or .name, with consume --decode --context"
+            );
             return Err(ambiguous(id, if is_strict { &advice } else { "" }));
         }
         Ok(version)
@@ -184,20 +188,20 @@ impl<'a, F: Fs> Call<'a, F> {
     }
 
     pub(super) fn by_guid(&mut self, text: &str, rest: &[&str]) -> Handled {
-        let state = self.state;
-        let users = || {
-            Guid::parse(text)
-                .into_iter()
-                .flat_map(|guid| state.with_guid(guid))
-        };
+        let (state, given) = (self.state, self.parameter("subject").unwrap_or_default());
+        let ((context, name), is_strict) = (split(given), self.is_for_decoder(rest));
+        let in_scope = |other: &str| !is_strict || given == name || context_of(other) == context;
+        let guid = Guid::parse(text).ok_or_else(|| self.not_found(text, None))?;
+        let users = || state.with_guid(guid).filter(|it| in_scope(&it.subject));
         let version = users().find(|user| self.sees(&user.subject));
         let version = version.ok_or_else(|| self.not_found(text, users().next()))?;
-        let mut former = state.former.iter().filter(|it| *it.1 == version.guid);
-        if self.is_for_decoder(rest)
+        let mut former = state.former.iter().filter(|it| *it.1 == guid);
+        let differed = |subject| in_scope(subject) && self.differed(subject, guid, version);
+        if is_strict
             && (users().any(|other| self.differ(other, version))
-                || former.any(|((_, subject), guid)| self.differed(subject, *guid, version)))
+                || former.any(|((_, subject), _)| differed(subject)))
         {
-            return Err(ambiguous(version.guid, ""));
+            return Err(ambiguous(guid, ""));
         } else if rest != ["ids"] {
             return self.show(version, rest);
         }

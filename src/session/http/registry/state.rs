@@ -293,7 +293,13 @@ impl State {
     pub(super) fn insert(&mut self, version: Version) {
         let (subject, number, id) = (Rc::clone(&version.subject), version.number, version.id);
         let context = context_of(&subject);
+        // A rewrite, such as a soft delete, does not make the schema a former one.
+        let claim = (id, Rc::clone(&subject));
+        let former = self.former.get(&claim).copied();
         self.remove(&subject, number);
+        if former.is_none() && self.former.get(&claim) == Some(&version.guid) {
+            self.former.remove(&claim);
+        }
         let holder = self.holders(context, id).next();
         if let Some(other) = holder.filter(|other| other.content != version.content) {
             log::error!(

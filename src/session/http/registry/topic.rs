@@ -222,7 +222,7 @@ impl Replica {
             .collect()
     }
 
-    /// What must precede a record that uses an id of the context. A crash between them only skips an id.
+    /// What must precede a record that uses or deletes an id of the context. A crash between them only skips an id.
     pub(super) fn reserve(&self, context: &str, id: i32) -> Vec<SchemaRecord> {
         let highest = self.state.highest_ids.get(context);
         let mut records = Vec::new();
