@@ -260,3 +260,26 @@ fn a_backup_of_a_busy_broker_is_one_point_in_time() {
         );
     }
 }
+
+#[test]
+fn a_broker_that_only_appends_and_has_no_timer_due_pauses_for_a_backup() {
+    let (dir, copy) = (Dir::new(), Dir::new());
+    let server = Server::start(&dir.data, &["--fsync", "never"]);
+    let (appended, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let result = thread::scope(|scope| {
+        let producer = scope.spawn(|| {
+            let mut client = server.client();
+            while !is_done.load(Relaxed) {
+                assert!(client.ask("PUT t x").starts_with("OK"));
+                appended.fetch_add(1, Relaxed);
+            }
+        });
+        while appended.load(Relaxed) < 1000 && !producer.is_finished() {
+            thread::yield_now();
+        }
+        let result = tool(&["backup", str(&dir.data), str(&copy.data)]);
+        is_done.store(true, Relaxed);
+        result
+    });
+    assert_eq!((result.0, result.2.as_str()), (0, ""), "{}", result.1);
+}

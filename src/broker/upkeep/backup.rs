@@ -44,8 +44,8 @@ impl Backup {
 
 impl<F: Fs> Store<F> {
     /// Starts or ends the pause for a backup.
-    pub(super) fn backup_slice(&mut self, now: Duration) {
-        if now < self.backup.next_check {
+    pub(in crate::broker) fn backup_slice(&mut self, now: Duration) {
+        if now < self.backup.next_check || self.ownership.is_refused() {
             return;
         }
         self.backup.next_check = now + CHECK_INTERVAL;
