@@ -139,8 +139,8 @@ fn forms() -> impl TypedValueParser<Value = Form> {
 
 /// Gives the prefix of a context's subjects.
 fn context(text: &str) -> Result<String, &'static str> {
-    let name = text.trim_matches(':').trim_start_matches('.');
-    let is_name = text == "." || crate::storage::data_dir::is_topic_name(name);
+    let name = text.trim_matches(':');
+    let is_name = name.starts_with('.') && !name.contains(':') && name.len() < 256;
     let advice = "give a context such as .old, or . for the default one";
-    is_name.then(|| format!(":.{name}:")).ok_or(advice)
+    is_name.then(|| format!(":{name}:")).ok_or(advice)
 }

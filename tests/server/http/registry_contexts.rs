@@ -264,6 +264,7 @@ fn a_subject_that_names_no_topic_competes_with_an_import_until_a_context_is_chos
         let within = |context| run(&format!("consume {topic} --decode --context {context}"), "");
         assert_eq!([".", ".c"].map(within), ["{\"a\":1}\n", "{\"b\":1}\n"]);
         assert_eq!(within(":.c:"), within(".c"));
+        assert!(!within("..c").contains("{\"b\":1}"));
         assert!(within(":.c:t-value").contains("give a context such as"));
     }
 }
