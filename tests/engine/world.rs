@@ -187,6 +187,7 @@ impl World {
         let written = self.log.write();
         let synced = match self.context.fsync {
             FsyncPolicy::Always => self.log.sync(),
+            _ if self.log.has_failed() => self.log.sync(),
             FsyncPolicy::EveryMs(_) | FsyncPolicy::Never => Ok(()),
         };
         let result = written.and(synced);

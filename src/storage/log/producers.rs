@@ -210,16 +210,13 @@ impl Producers {
         }
     }
 
-    /// The batches from `refused` on, if any, were cut off. Producers of which nothing else is stored have to send those again before any other, as
+    /// The batches from `refused` on were cut off. Producers of which nothing else is stored have to send those again before any other, as
     /// `before` knows them.
     pub(in crate::storage) fn await_refused(&mut self, before: &Self, refused: i64) {
         for (id, known) in &before.by_id {
-            if self.by_id.len() >= PRODUCERS_MAX {
-                return;
-            }
             let mut batches = known.batches.iter().flatten();
             let first = batches.find(|batch| batch.first_offset >= refused);
-            if first.is_none() && !known.is_empty() {
+            if first.is_none() && !known.is_empty() || self.by_id.len() >= PRODUCERS_MAX {
                 continue;
             }
             self.by_id.entry(*id).or_insert(Producer {

@@ -294,7 +294,10 @@ impl<F: Fs> Log<F> {
         }
         self.synced(segment.files.log.sync_data())?;
         self.sync_sealed_indexes(&segment.files);
-        self.note_durable_below(segment.next_base);
+        // A batch of this turn may continue in the next segment. If that sync fails, all of it is refused.
+        if segment.next_base <= self.high_watermark() {
+            self.note_durable_below(segment.next_base);
+        }
         Ok(())
     }
 

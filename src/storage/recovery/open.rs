@@ -182,12 +182,17 @@ impl<F: Fs> Log<F> {
         let (durable, written) = (self.marks.durable(), self.marks.written());
         let is_always = self.context.fsync == FsyncPolicy::Always;
         if !self.has_failed() || is_always && durable.base != written.base {
-            written
-        } else if is_always || durable.offset >= self.marks.published().offset {
-            durable
-        } else {
-            self.marks.published()
+            return written;
         }
+        let mut end = self.marks.published();
+        if is_always || durable.offset >= end.offset {
+            end = durable;
+        }
+        // A mark may name the end of the segment before, which retention or compaction may have taken.
+        if self.floor_base(end.offset) == end.offset {
+            (end.base, end.position) = (end.offset, 0);
+        }
+        end
     }
 
     fn write_anew(&mut self) -> Result<(), Error> {

@@ -41,10 +41,8 @@ impl<F: Fs> Log<F> {
         now_ms: i64,
     ) -> Result<bool, Error> {
         // The clock may have stepped ahead during the restart.
-        let now_ms = written_ms
-            .values()
-            .max()
-            .map_or(now_ms, |&ms| ms.min(now_ms));
+        let newest_ms = written_ms.values().max();
+        let now_ms = newest_ms.map_or(now_ms, |&ms| ms.min(now_ms));
         let newest = self.segments.range(i64::MIN..).rev();
         for (&base, _) in newest.take(CHECKED_SEGMENTS_MAX) {
             let appended_ms = self.segments.append_times().get(base);

@@ -263,10 +263,12 @@ impl History {
         let Some(world) = self.world.as_mut() else {
             return;
         };
+        let published = world.log.high_watermark();
         let result = world.flush();
         let log = &world.log;
         let good = match self.fsync {
             FsyncPolicy::Always => log.durable_offset(),
+            _ if log.has_failed() => log.durable_offset().max(published),
             FsyncPolicy::EveryMs(_) | FsyncPolicy::Never => log.written_offset(),
         };
         assert_eq!(log.high_watermark(), good, "readers see what is good");

@@ -211,3 +211,56 @@ fn a_record_that_a_failed_sync_refused_is_not_served_under_a_weak_policy() {
         }
     }
 }
+
+#[test]
+fn a_batch_across_segments_is_refused_whole_if_only_the_first_is_synced() {
+    for skip in 0..8 {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+        run(&sim, async move |sim| {
+            let mut client = sim.connect("script").await;
+            client
+                .must("CREATE a record.version=2 segment.bytes=150 flush.messages=1")
+                .await;
+            client.must("PUT a first").await;
+            fail_next_sync(&sim, FaultKind::NoSpaceAtSync, skip);
+            let message = Message {
+                key: None,
+                value: Some("x".repeat(40)),
+            };
+            super::producers::send_unencoded(&client, "a/0", &[message.clone(), message]);
+            let end = if client.read_ok().await.is_ok() { 3 } else { 1 };
+            sim.disk.borrow_mut().end_faults();
+            sim.sleep(3000).await;
+            assert_eq!(
+                client.command("PUT a last").await.unwrap()[1],
+                end,
+                "{skip}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_log_reopens_after_retention_has_taken_the_segment_of_its_last_record() {
+    let sim = Sim::new(0);
+    sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+    sim.configure("log.initial.task.delay.ms", "100");
+    sim.configure("log.retention.check.interval.ms", "900");
+    run(&sim, async |sim| {
+        let mut client = sim.connect("script").await;
+        client
+            .must("CREATE a record.version=2 retention.ms=2000")
+            .await;
+        client.must("PUT a first").await;
+        client.must("SYNC").await;
+        sim.sleep(5000).await;
+        let segment = Path::new("/data/a-0/00000000000000000000.log");
+        assert!(!sim.disk.borrow().files.exists(segment).unwrap());
+        client.must("ALTER a flush.messages=1").await;
+        fail_next_sync(&sim, FaultKind::NoSpaceAtSync, 0);
+        client.command("PUT a refused").await.unwrap_err();
+        sim.sleep(3000).await;
+        assert_eq!(client.command("PUT a last").await.unwrap()[1], 1);
+    });
+}
