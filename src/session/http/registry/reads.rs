@@ -154,9 +154,7 @@ impl<'a, F: Fs> Call<'a, F> {
         if (is_strict || has_name && own.is_none()) && self.has_rival(version, id, counts) {
             let subjects = usable().map(|it| &it.subject).filter(|it| fits(it));
             let subjects: Vec<_> = subjects.take(8).collect();
-            let advice = format!(
-                "; {subjects:?} have it, so choose a context, such as . or .name, with consume --decode --context"
-            );
+            let advice = format!("; {subjects:?} have it; try consume --context . or .name");
             return Err(ambiguous(id, if is_strict { &advice } else { "" }));
         }
         Ok(version)
