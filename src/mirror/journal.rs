@@ -100,6 +100,7 @@ pub(super) struct Origin {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "few exist at a time")]
 pub(super) enum Value {
     /// A process's random id, and the producer with which it writes the journal.
     Owner(String, Producer),

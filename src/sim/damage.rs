@@ -423,6 +423,6 @@ fn a_start_that_has_no_descriptor_for_the_recovery_points_does_not_continue_with
         sim.disk.borrow_mut().end_faults();
         sim.crash(Crash::Kill);
         sim.connect("script").await.must("PUT a value").await;
-        assert_eq!(format!("{:?}", findings(&sim)), "[]");
+        assert_eq!(format!("{:?}", findings(sim)), "[]");
     });
 }

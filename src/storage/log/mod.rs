@@ -328,12 +328,8 @@ impl<F: Fs> Log<F> {
     /// Lets readers see what is written (and, under `always`, durable). The loop calls it after the flush of a turn.
     pub fn publish(&mut self) {
         // The turn in which a log fails refuses what is not durable, under every policy.
-        let fsync = if self.has_failed() {
-            FsyncPolicy::Always
-        } else {
-            self.context.fsync
-        };
-        self.marks.publish(fsync);
+        let stricter = self.has_failed().then_some(FsyncPolicy::Always);
+        self.marks.publish(stricter.unwrap_or(self.context.fsync));
         self.producers
             .transactions
             .publish(self.marks.published().offset);

@@ -200,6 +200,12 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         let (durable, end) = (self.marks.durable(), self.accepted_end());
+        // If a later step fails, readers continue with what is left of a sealed segment.
+        if end.base < self.active.base {
+            let last_append_ms = self.active.last_append_ms;
+            self.context.handles.forget(self.id, end.base);
+            self.segments.insert(end.base, end.position, last_append_ms);
+        }
         self.remove_refused(end)
             .map_err(Error::io("rollback", &self.dir))?;
         let first = self.floor_base(durable.offset).min(end.base);

@@ -264,3 +264,31 @@ fn a_log_reopens_after_retention_has_taken_the_segment_of_its_last_record() {
         assert_eq!(client.command("PUT a last").await.unwrap()[1], 1);
     });
 }
+
+#[test]
+fn acknowledged_records_are_readable_while_a_log_that_rolled_cannot_reopen() {
+    for (skip, later_skip) in (0..6).flat_map(|skip| [(skip, 0), (skip, 1), (skip, 2)]) {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+        run(&sim, async move |sim| {
+            let mut client = sim.connect("script").await;
+            client
+                .must("CREATE a record.version=2 segment.bytes=150 flush.messages=1")
+                .await;
+            client.must("PUT a first").await;
+            fail_next_sync(&sim, FaultKind::NoSpaceAtSync, skip);
+            client.send_line(&["PUT a later"; 6].join("\n"));
+            let mut count = 1;
+            for _ in 0..6 {
+                count += usize::from(client.read_ok().await.is_ok());
+            }
+            sim.disk.borrow_mut().end_faults();
+            fail_next_sync(&sim, FaultKind::NoSpaceAtSync, later_skip);
+            sim.disk.borrow_mut().bursts[0].failures = 100;
+            sim.sleep(1500).await;
+            assert_eq!(client.listing("READ a 0").await.unwrap().len(), count);
+            sim.disk.borrow_mut().end_faults();
+            sim.sleep(2000).await;
+        });
+    }
+}
