@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 
 use crate::api::ConnectionId;
 use crate::fs::Fs;
-use crate::session::{Session, UNDECLARED_BYTES_MAX};
+use crate::session::{Session, UNDECLARED_BYTES_MAX, input::KEPT_BYTES_MAX};
 
 const ALLOWANCE_MIN: usize = 64;
 const ALLOWANCE_MAX: usize = 64 * 1024;
@@ -264,11 +264,11 @@ impl Memory {
         (!self.is_output_full()).then(|| self.output_queue.pop_front())?
     }
 
-    /// The bytes of an account that other connections are waiting for.
+    /// The bytes of an account that other connections are waiting for. The buffer that an idle connection keeps is no reason to close it.
     pub(super) fn contended(&self, account: &Account) -> usize {
         let held = [
             (
-                account.shared + account.reserved,
+                account.shared.saturating_sub(KEPT_BYTES_MAX) + account.reserved,
                 !self.input_queue.is_empty() && !account.is_reserving,
             ),
             (account.output, self.waiting() > 0 && self.is_output_full()),
@@ -289,5 +289,26 @@ impl Account {
         if self.response == Response::Granted {
             self.response = Response::NotQueued;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_buffer_of_an_idle_connection_is_not_contended_under_the_smallest_allowance() {
+        let mut memory = Memory {
+            limit: 16 << 20,
+            connections: 20_000,
+            ..Memory::default()
+        };
+        memory.input_queue.push_back((ConnectionId(1), 1 << 20));
+        let holding = |shared| Account {
+            shared,
+            ..Account::default()
+        };
+        assert_eq!(memory.contended(&holding(KEPT_BYTES_MAX)), 0);
+        assert!(memory.contended(&holding(4096)) > 0);
     }
 }

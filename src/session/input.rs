@@ -12,7 +12,7 @@ pub(crate) const READ_BYTES: usize = 256 * 1024;
 const HEADROOM: usize = 64 * 1024;
 
 /// A connection with nothing pending keeps a buffer of at most so many bytes.
-const KEPT_BYTES_MAX: usize = 256;
+pub(crate) const KEPT_BYTES_MAX: usize = 256;
 
 /// A connection with something pending keeps a buffer of at most so many times that.
 const KEPT_FACTOR_MAX: usize = 8;
