@@ -426,3 +426,32 @@ fn a_start_that_has_no_descriptor_for_the_recovery_points_does_not_continue_with
         assert_eq!(format!("{:?}", findings(sim)), "[]");
     });
 }
+
+#[test]
+fn a_deletion_on_a_full_disk_removes_nothing_before_the_name_of_its_mark_is_durable() {
+    for operations in 0..40 {
+        let sim = Sim::new(0);
+        sim.spawn("script", async move |sim| {
+            let client = &mut sim.connect("script").await;
+            client.must("PUT a value").await;
+            sim.sleep(2000).await;
+            // As a replacement leaves the topic's file if it fails after its rename.
+            let files = sim.disk.borrow().files.clone();
+            let (path, new) = (Path::new("/data/topics/a"), Path::new(HIDDEN));
+            files.open(new, OpenMode::CreateNew).unwrap();
+            overwrite(&files, new, content(&files, path));
+            files.rename(new, path).unwrap();
+            files.remove_file(Path::new("/data/spare")).unwrap();
+            files.set_capacity(Some(0));
+            sim.disk.borrow_mut().has_failed = true;
+            sim.disk.borrow_mut().crash = Some((operations, Crash::PowerCut(operations)));
+            drop(client.command("DELETE a").await);
+            sim.disk.borrow_mut().end_faults();
+            match sim.connect("script").await.listing("READ a 0").await {
+                Ok(records) => assert_eq!(records.len(), 1, "{operations}"),
+                Err(error) => assert!(error.has_code("UNKNOWN_TOPIC"), "{operations}: {error:?}"),
+            }
+        });
+        Machine::new(&sim).run_clients();
+    }
+}

@@ -350,7 +350,10 @@ impl<F: Fs> Checkpoints<F> {
             .and_then(|()| file.sync_data())
             .and_then(|()| file.set_len(text.len() as u64))
             .map_err(Error::io("write", path))?;
-        file.sync_data().map_err(Error::io("fdatasync", path))
+        file.sync_data().map_err(Error::io("fdatasync", path))?;
+        // The failed replacement may have renamed its file already.
+        let dir = path.parent().unwrap_or(&self.root);
+        self.fs.sync_dir(dir).map_err(Error::io("fsync", dir))
     }
 
     /// The leader epoch of this start; 0 where no broker has begun one.
