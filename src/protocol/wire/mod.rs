@@ -21,6 +21,7 @@ mod errors;
 pub mod messages;
 pub(super) mod reader;
 mod refusal;
+#[macro_use]
 mod shapes;
 pub(super) mod writer;
 
