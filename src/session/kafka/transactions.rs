@@ -5,14 +5,14 @@
 use crate::api::{Asked, Code, Membership, RequestError, TxnError, TxnProducer};
 use crate::broker::Caller;
 use crate::fs::Fs;
+use crate::protocol::wire::messages::offsets::OffsetCommitPartitionResult;
 use crate::protocol::wire::messages::produce_fetch::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
 use crate::protocol::wire::messages::transactions::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionResult, AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse, AddPartitionsTopicResult, EndTxnRequest, EndTxnResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetPartition, TxnOffsetPartitionResult,
-    TxnOffsetTopicResult,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetPartition, TxnOffsetTopicResult,
 };
 use crate::protocol::wire::{Call, ErrorCode};
 use crate::record::{ProducerEpoch, TxnOutcome};
@@ -215,10 +215,11 @@ pub(super) fn commit_offsets<F: Fs>(
     after_flush(sender.id, Ok(()), move |stored, context| {
         let topics = topics.iter().map(|(name, results)| {
             let results = results.iter();
-            let partitions = results.map(|&(partition_index, result)| TxnOffsetPartitionResult {
-                partition_index,
-                error_code: result.and(stored).code(),
-            });
+            let partitions =
+                results.map(|&(partition_index, result)| OffsetCommitPartitionResult {
+                    partition_index,
+                    error_code: result.and(stored).code(),
+                });
             TxnOffsetTopicResult {
                 name,
                 partitions: partitions.collect(),

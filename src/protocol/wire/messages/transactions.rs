@@ -1,5 +1,6 @@
 //! Transactions.
 
+use super::offsets::OffsetCommitPartitionResult;
 use crate::protocol::wire::ErrorCode;
 
 messages! {
@@ -100,13 +101,7 @@ messages! {
     /// A topic of a [`TxnOffsetCommitResponse`].
     TxnOffsetTopicResult<'a> {
         name: &'a str,
-        partitions: Vec<TxnOffsetPartitionResult>,
-    }
-
-    /// A partition of a [`TxnOffsetCommitResponse`].
-    TxnOffsetPartitionResult {
-        partition_index: i32,
-        error_code: ErrorCode,
+        partitions: Vec<OffsetCommitPartitionResult>,
     }
 
     /// Lists the producers of partitions.
