@@ -45,6 +45,7 @@ pub(crate) fn encode_request<R: ApiRequest>(
 }
 
 /// Splits the input into its first frame, without the size, and the rest; `None` until the frame is complete.
+#[cfg(test)]
 pub(crate) fn split_frame(input: &[u8]) -> Option<(&[u8], &[u8])> {
     let (size, rest) = input.split_first_chunk()?;
     rest.split_at_checked(u32::from_be_bytes(*size) as usize)
