@@ -16,9 +16,9 @@ pub(super) fn context_of(subject: &str) -> &str {
     split(subject).0
 }
 
-/// The full name of a subject that is in `context`, unless it names its own.
+/// The full name of a subject that is in `context`, unless it names its own. Qualifying the result again must not change it.
 pub(super) fn qualify(context: &str, subject: &str) -> String {
-    match split(subject) {
+    match split(subject.trim_start_matches(":.:")) {
         (DEFAULT_CONTEXT, name) if name.len() < subject.len() || context == DEFAULT_CONTEXT => {
             name.to_owned()
         }
@@ -45,4 +45,24 @@ pub(super) fn resource(subject: &str) -> Resource<'_> {
     }
     let topic = name.strip_suffix("-key").or(name.strip_suffix("-value"));
     Resource::Topic(topic.unwrap_or(name).as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::qualify;
+
+    #[test]
+    fn a_full_name_means_the_same_subject_when_its_record_is_read() {
+        let parts = ["", ":.:", ":.", ":.x:", ":", ".", "m"];
+        let mut subjects = vec![String::new()];
+        for _ in 0..4 {
+            let longer = |start: &String| parts.map(|part| format!("{start}{part}"));
+            subjects = subjects.iter().flat_map(longer).collect();
+        }
+        for subject in &subjects {
+            for full in [".", ".x"].map(|context| qualify(context, subject)) {
+                assert_eq!(qualify(".", &full), full, "{subject}");
+            }
+        }
+    }
 }
