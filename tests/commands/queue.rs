@@ -300,6 +300,19 @@ fn a_job_that_is_signalled_with_its_worker_keeps_its_delivery() {
 }
 
 #[test]
+fn a_job_that_is_signalled_before_its_worker_keeps_its_delivery() {
+    for end in ["kill -s TERM $$", "exit 143"] {
+        let broker = with_jobs("a\n");
+        ask(&broker, "QUEUE q share.delivery.count.limit=1");
+        // The worker gets its signal when it has reaped the job.
+        let script = format!("(while kill -0 $$; do :; done; kill $PPID) 2>/dev/null & {end}");
+        let result = ended(worker(&broker, &["--exec", &script, "--follow"]));
+        assert_eq!(result.code, 0, "{result:?}");
+        assert_eq!(counts(&broker), "1 0 0 0");
+    }
+}
+
+#[test]
 fn a_signal_releases_the_records_of_a_blocked_output_uncounted() {
     let broker = with_jobs(&format!("{}\n", "x".repeat(500_000)));
     ask(&broker, "QUEUE q share.delivery.count.limit=1");

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
-use signal_hook::consts::SIGCHLD;
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::low_level::pipe;
 
 use crate::api::share::STDERR_BYTES_MAX;
@@ -45,6 +45,8 @@ kill -s KILL -- $(groups $jobs $starting)
 
 /// How long a job's stderr may stay open, held by a process that it left running.
 const STDERR_WAIT: Duration = Duration::from_millis(500);
+/// How long the worker waits for its own signal after one has ended a job. Whatever stops both may signal the job first.
+const SIGNAL_WAIT: Duration = Duration::from_millis(200);
 /// How often jobs are checked for stopped processes. Only a process's parent gets a signal for that.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -125,17 +127,24 @@ impl<K: Copy> JobProcesses<K> {
         if !timeout.is_zero() && self.child_signals.set_read_timeout(Some(timeout)).is_ok() {
             let _ = self.child_signals.read(&mut [0; 4096]);
         }
-        let mut events = Vec::new();
+        let (mut events, mut is_signalled) = (Vec::new(), false);
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             let number = pid.as_raw_pid();
             let Some(process) = self.by_pid.remove(&number) else {
                 continue;
             };
             self.instruct_guard(&format!("- {number}"));
+            // A shell reports the signal that ended its command as 128 and its number.
+            let of_command = status.exit_status().map(|code| code - 128);
+            let signal = status.terminating_signal().or(of_command);
+            is_signalled |= matches!(signal, Some(SIGHUP | SIGINT | SIGTERM));
             // This also waits until its last lines are forwarded.
             let stderr = process.stderr.as_ref().map(StderrTail::bytes);
             let outcome = Outcome::of(status, stderr);
             events.push((process.key, JobEvent::Ended(outcome)));
+        }
+        if is_signalled {
+            thread::sleep(SIGNAL_WAIT);
         }
         if self.checked_at.elapsed() >= STOP_CHECK_INTERVAL {
             self.checked_at = Instant::now();
