@@ -50,9 +50,13 @@ impl Session<'_> {
     pub(super) fn copy_groups(&mut self) -> Result<()> {
         self.for_each_group(|session, group, commits, is_active| {
             if is_active || !session.copy_group(group, commits)? {
-                session.state.warn_once(format!(
-                    "group {group:?} is active on the target; its offsets are left alone"
-                ));
+                let message =
+                    format!("group {group:?} is active on the target; its offsets are left alone");
+                if session.options.finish {
+                    let fix = "stop its members, and run --finish again";
+                    return Err(Error::Fatal(format!("{message}; {fix}")));
+                }
+                session.state.warn_once(message);
             }
             Ok(())
         })

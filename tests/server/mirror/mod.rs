@@ -286,6 +286,8 @@ fn a_group_with_members_on_the_target_is_left_alone() {
     assert!(member.ask("CONSUME g t ack=manual").starts_with("OK"));
     run(&pair.source, "consume t -g g");
     pair.mirror("--groups").output(0);
+    pair.mirror("--groups --finish")
+        .fails_with("stop its members");
     assert!(run(&pair.target, "groups describe g").contains("t\t0\t1\t5"));
 }
 
