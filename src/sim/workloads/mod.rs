@@ -1,5 +1,6 @@
 //! The clients and their checkers. Each workload uses its own topics and groups.
 
+mod backup;
 mod counter;
 mod defaults;
 mod membership;
@@ -14,6 +15,7 @@ use super::world::Sim;
 
 /// Starts the workloads of a random run, before the broker's first start.
 pub(super) fn start(sim: &Sim) {
+    backup::start(sim);
     counter::start(sim);
     defaults::start(sim);
     membership::start(sim);
