@@ -203,11 +203,9 @@ impl Machine {
             && !sim.disk_has_failed()
         {
             let synced = began - i64::from(ms);
-            sim.mark_durable(
-                sim.step_times
-                    .borrow()
-                    .partition_point(|time| *time < synced),
-            );
+            let steps = sim.step_times.borrow().partition_point(|at| *at < synced);
+            // The last of these steps may have written and acknowledged later, after a slow sync.
+            sim.mark_durable(steps.saturating_sub(1));
         }
         true
     }

@@ -292,3 +292,26 @@ fn acknowledged_records_are_readable_while_a_log_that_rolled_cannot_reopen() {
         });
     }
 }
+
+#[test]
+fn the_sync_interval_of_a_record_begins_after_a_slow_sync_in_its_turn() {
+    for (wait_ms, may_be_lost) in [(0, true), (100, false)] {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().fsync = FsyncPolicy::EveryMs(50);
+        run(&sim, async move |sim| {
+            let mut client = sim.connect("script").await;
+            client.must("CREATE a").await;
+            sim.disk.borrow_mut().next_sync_ms = 1500;
+            let sent = sim.time();
+            client.send_line("ALTER a retention.bytes=9000\nPUT a value");
+            client.read_ok().await.unwrap();
+            client.read_ok().await.unwrap();
+            let acknowledged = client.written_at;
+            assert!(sim.time_of(acknowledged) < sent + 50 && sim.time() >= sent + 1500);
+            sim.sleep(wait_ms).await;
+            client.must("PING").await;
+            sim.crash(Crash::PowerCut(0));
+            assert_eq!(sim.may_be_lost(acknowledged, sim.step()), may_be_lost);
+        });
+    }
+}
