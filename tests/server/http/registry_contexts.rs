@@ -39,6 +39,19 @@ fn a_context_changes_no_lookup_of_a_plain_subject_and_keeps_its_references() {
 }
 
 #[test]
+fn a_context_in_a_path_is_the_one_of_that_name_in_a_subject() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/:.x:s/versions $A => {"id":1}
+        POST /subjects/:..x:s/versions $B => {"id":2}
+        GET /contexts/x/subjects/s/versions/1 => {"id":1}
+        GET /contexts/.x/subjects/s/versions/1 => {"id":1}
+        GET /contexts/..x/subjects/s/versions/1 => {"id":2}"#,
+    );
+}
+
+#[test]
 fn only_an_import_takes_an_id_that_another_schema_has_in_any_context() {
     let (_dir, server) = start(WRITES);
     script(

@@ -146,10 +146,10 @@ pub(super) fn serve<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> S
     }
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (scope, path) = match input.path {
-        [b"contexts", name, rest @ ..] if owns(rest) => (
-            format!(".{}", text(name).trim_matches(':').trim_start_matches('.')),
-            rest,
-        ),
+        [b"contexts", name, rest @ ..] if owns(rest) => match text(name).trim_matches(':') {
+            name if name.starts_with('.') => (name.to_owned(), rest),
+            name => (format!(".{name}"), rest),
+        },
         path => (DEFAULT_CONTEXT.to_owned(), path),
     };
     if scope.contains(':') {
