@@ -313,6 +313,29 @@ fn a_job_that_is_signalled_before_its_worker_keeps_its_delivery() {
 }
 
 #[test]
+fn locks_are_renewed_while_ended_jobs_keep_their_stderr_open() {
+    let broker = with_jobs(&"a\n".repeat(16));
+    let configs = "share.delivery.count.limit=1 share.record.lock.duration.ms=4000";
+    ask(&broker, &format!("QUEUE q {configs}"));
+    // Each leaves a process that holds its stderr as long as the worker runs.
+    let script = "(while kill -0 $PPID 2>/dev/null; do sleep 1; done) >/dev/null & sleep 0.5";
+    let args = [
+        "--exec",
+        script,
+        "--jobs=16",
+        "--dead-letter=dead",
+        "--keep-stderr",
+    ];
+    let result = ended(worker(&broker, &args));
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_eq!(counts(&broker), "0 0 0 0");
+    assert!(
+        !format!("{result:?}").contains("lost the lock"),
+        "{result:?}"
+    );
+}
+
+#[test]
 fn a_signal_releases_the_records_of_a_blocked_output_uncounted() {
     let broker = with_jobs(&format!("{}\n", "x".repeat(500_000)));
     ask(&broker, "QUEUE q share.delivery.count.limit=1");

@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStderr, Command, Stdio};
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -47,6 +47,8 @@ kill -s KILL -- $(groups $jobs $starting)
 const STDERR_WAIT: Duration = Duration::from_millis(500);
 /// How long the worker waits for its own signal after one has ended a job. Whatever stops both may signal the job first.
 const SIGNAL_WAIT: Duration = Duration::from_millis(200);
+/// How often jobs that have ended are checked during these waits.
+const ENDING_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// How often jobs are checked for stopped processes. Only a process's parent gets a signal for that.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -71,6 +73,8 @@ pub(super) struct JobProcesses<K> {
     /// Receives a byte for each SIGCHLD.
     child_signals: UnixStream,
     by_pid: BTreeMap<i32, Process<K>>,
+    /// Jobs that have ended, with the time of that, until their outcome is final. The worker renews their locks meanwhile.
+    ending: Vec<(Process<K>, WaitStatus, Instant)>,
     checked_at: Instant,
 }
 
@@ -91,6 +95,7 @@ impl<K: Copy> JobProcesses<K> {
             guard_input,
             child_signals,
             by_pid: BTreeMap::new(),
+            ending: Vec::new(),
             checked_at: Instant::now(),
         })
     }
@@ -123,28 +128,34 @@ impl<K: Copy> JobProcesses<K> {
     }
 
     /// Waits up to `timeout` for a child to change, and reaps all that have ended. Process 1 of a container also inherits orphans.
-    pub(super) fn poll(&mut self, timeout: Duration) -> Vec<(K, JobEvent)> {
+    pub(super) fn poll(&mut self, mut timeout: Duration) -> Vec<(K, JobEvent)> {
+        if !self.ending.is_empty() {
+            timeout = timeout.min(ENDING_CHECK_INTERVAL);
+        }
         if !timeout.is_zero() && self.child_signals.set_read_timeout(Some(timeout)).is_ok() {
             let _ = self.child_signals.read(&mut [0; 4096]);
         }
-        let (mut events, mut is_signalled) = (Vec::new(), false);
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             let number = pid.as_raw_pid();
             let Some(process) = self.by_pid.remove(&number) else {
                 continue;
             };
             self.instruct_guard(&format!("- {number}"));
+            self.ending.push((process, status, Instant::now()));
+        }
+        let is_final = |(process, status, since): &mut (Process<K>, WaitStatus, Instant)| {
             // A shell reports the signal that ended its command as 128 and its number.
             let of_command = status.exit_status().map(|code| code - 128);
-            let signal = status.terminating_signal().or(of_command);
-            is_signalled |= matches!(signal, Some(SIGHUP | SIGINT | SIGTERM));
-            // This also waits until its last lines are forwarded.
-            let stderr = process.stderr.as_ref().map(StderrTail::bytes);
-            let outcome = Outcome::of(status, stderr);
+            match (&process.stderr, status.terminating_signal().or(of_command)) {
+                (Some(stderr), _) if stderr.is_open() => since.elapsed() >= STDERR_WAIT,
+                (_, Some(SIGHUP | SIGINT | SIGTERM)) => since.elapsed() >= SIGNAL_WAIT,
+                _ => true,
+            }
+        };
+        let mut events = Vec::new();
+        for (process, status, _) in self.ending.extract_if(.., is_final) {
+            let outcome = Outcome::of(status, process.stderr.as_ref().map(StderrTail::bytes));
             events.push((process.key, JobEvent::Ended(outcome)));
-        }
-        if is_signalled {
-            thread::sleep(SIGNAL_WAIT);
         }
         if self.checked_at.elapsed() >= STOP_CHECK_INTERVAL {
             self.checked_at = Instant::now();
@@ -195,8 +206,12 @@ impl StderrTail {
         Some(Self { tail, closed })
     }
 
+    /// False once its last lines are forwarded.
+    fn is_open(&self) -> bool {
+        self.closed.try_recv() == Err(TryRecvError::Empty)
+    }
+
     fn bytes(&self) -> Vec<u8> {
-        let _ = self.closed.recv_timeout(STDERR_WAIT);
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
         tail.iter().copied().collect()
     }
