@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::{Cluster, Partition, SOURCE, TARGET};
+use super::cluster::{Cluster, Partition, SOURCE};
 use super::connection::Connection;
 use super::error::{Error, Result, check};
 use super::journal::{Key, Value};
@@ -48,16 +48,13 @@ impl Session<'_> {
     }
 
     pub(super) fn copy_groups(&mut self) -> Result<()> {
-        self.for_each_group(|session, group, commits, is_active| {
-            if is_active || !session.copy_group(group, commits)? {
-                let message =
-                    format!("group {group:?} is active on the target; its offsets are left alone");
-                if session.options.finish {
-                    let fix = "stop its members, and run --finish again";
-                    return Err(Error::Fatal(format!("{message}; {fix}")));
-                }
-                session.state.warn_once(message);
-            }
+        self.for_each_group(|session, group, commits, on_target| {
+            let reason = match on_target {
+                GroupKind::Empty if session.copy_group(group, commits)? => return Ok(()),
+                GroupKind::Share => "is a share group on the target; it is not copied",
+                _ => "is active on the target; its offsets are left alone",
+            };
+            session.state.warn_once(format!("group {group:?} {reason}"));
             Ok(())
         })
     }
@@ -85,11 +82,11 @@ impl Session<'_> {
         })
     }
 
-    /// `visit` gets each source group's positions as target offsets, and whether it has members on the target.
+    /// `visit` gets each source group's positions as target offsets, and what its name is on the target.
     /// A group that fails does not stop the others.
     fn for_each_group(
         &mut self,
-        mut visit: impl FnMut(&mut Self, &str, Commits, bool) -> Result<()>,
+        mut visit: impl FnMut(&mut Self, &str, Commits, GroupKind) -> Result<()>,
     ) -> Result<()> {
         let on_target = self.target.groups()?;
         let on_source = self.source.groups()?;
@@ -103,19 +100,18 @@ impl Session<'_> {
                 .retain(|group, _| on_source.contains_key(group));
         }
         for (group, kind) in on_source {
-            let kinds = [(SOURCE, Some(&kind)), (TARGET, on_target.get(&group))];
-            if let Some((side, _)) = kinds.iter().find(|on| on.1 == Some(&GroupKind::Share)) {
+            if kind == GroupKind::Share {
                 self.state.warn_once(format!(
-                    "group {group:?} is a share group on {side}; it is not copied"
+                    "group {group:?} is a share group on {SOURCE}; it is not copied"
                 ));
                 continue;
             }
-            let is_active = on_target.get(&group) == Some(&GroupKind::Active);
+            let kind = on_target.get(&group).copied().unwrap_or(GroupKind::Empty);
             let result = self.translate(&group).and_then(|commits| {
                 if commits.is_empty() {
                     return Ok(());
                 }
-                visit(self, &group, commits, is_active)
+                visit(self, &group, commits, kind)
             });
             match result {
                 Err(Error::Fatal(message)) => self.state.fail(message),

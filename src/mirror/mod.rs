@@ -117,6 +117,9 @@ pub(crate) fn copy(options: &Options, progress: &mut dyn FnMut(u64)) -> Result<R
         session.copy(progress)?;
         if options.finish {
             session.finish()?;
+            if options.groups {
+                session.verify_groups()?;
+            }
         }
         Ok(())
     })

@@ -287,7 +287,7 @@ fn a_group_with_members_on_the_target_is_left_alone() {
     run(&pair.source, "consume t -g g");
     pair.mirror("--groups").output(0);
     pair.mirror("--groups --finish")
-        .fails_with("stop its members");
+        .fails_with("is at offset 1");
     assert!(run(&pair.target, "groups describe g").contains("t\t0\t1\t5"));
 }
 
@@ -388,6 +388,10 @@ fn share_groups_on_either_side_are_skipped_and_named() {
         let mut mirror = pair.mirror("--groups");
         mirror.wait_for_message(message);
         mirror.output(0);
+    }
+    for flag in ["--finish", "--verify"] {
+        pair.mirror(&format!("--groups {flag}"))
+            .fails_with("group \"b\"");
     }
     assert_eq!(run(&pair.target, "consume t -g c"), "value-4\n");
 }
