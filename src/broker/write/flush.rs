@@ -72,6 +72,9 @@ impl<F: Fs> Store<F> {
             return;
         };
         partition.is_dirty = false;
+        if partition.log.has_failed() {
+            partition.log.discard_refused();
+        }
         let failure = partition.failure.take();
         let end = partition.log.log_end_offset();
         let verdict = Verdict {

@@ -52,7 +52,7 @@ async fn back_up(sim: &Sim) {
 }
 
 /// The complete content of [`BACKUP_ENDS`].
-pub(super) fn ends(files: &MemFs) -> Option<String> {
+fn ends(files: &MemFs) -> Option<String> {
     let bytes = read_file(files, &Path::new("/data").join(BACKUP_ENDS), 1 << 20).ok()?;
     Some(String::from_utf8(bytes).unwrap()).filter(|text| text.ends_with("end\n"))
 }

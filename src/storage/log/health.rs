@@ -31,6 +31,8 @@ pub(in crate::storage) struct Health {
     pub(in crate::storage) is_read_only: bool,
     /// It is read-only because a sync or a rollback found the disk full, and may take appends again without a restart.
     pub(in crate::storage) is_full: bool,
+    /// It has tried to remove the records that its failure refused.
+    pub(in crate::storage) has_discarded: bool,
     /// It is read-only because its file system is: what is there can be read, and nothing of it waits for the disk.
     pub(in crate::storage) is_unwritable: bool,
     /// Damage was met, at the start or by a read.

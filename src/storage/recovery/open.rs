@@ -195,17 +195,22 @@ impl<F: Fs> Log<F> {
         end
     }
 
+    /// Removes the records that a failed sync has just refused, so that neither a restart nor a backup finds them.
+    pub(crate) fn discard_refused(&mut self) {
+        let end = self.accepted_end();
+        if end.offset < self.marks.written().offset
+            && !std::mem::replace(&mut self.health.has_discarded, true)
+            && let Err(error) = self.remove_refused(end)
+        {
+            log::error!("{}: refused records stay on disk: {error}", self.label());
+        }
+    }
+
     fn write_anew(&mut self) -> Result<(), Error> {
         if self.is_offline() {
             return Ok(());
         }
         let (durable, end) = (self.marks.durable(), self.accepted_end());
-        // If a later step fails, readers continue with what is left of a sealed segment.
-        if end.base < self.active.base {
-            let last_append_ms = self.active.last_append_ms;
-            self.context.handles.forget(self.id, end.base);
-            self.segments.insert(end.base, end.position, last_append_ms);
-        }
         self.remove_refused(end)
             .map_err(Error::io("rollback", &self.dir))?;
         let first = self.floor_base(durable.offset).min(end.base);
@@ -227,7 +232,13 @@ impl<F: Fs> Log<F> {
     }
 
     /// Removes what the files hold after `end`: refused records, and the segments of a roll or a batch that could not be rolled back.
-    fn remove_refused(&self, end: Mark) -> io::Result<()> {
+    fn remove_refused(&mut self, end: Mark) -> io::Result<()> {
+        // Readers continue with what is left of a sealed segment.
+        if end.base < self.active.base {
+            let last_append_ms = self.active.last_append_ms;
+            self.context.handles.forget(self.id, end.base);
+            self.segments.insert(end.base, end.position, last_append_ms);
+        }
         let fs = &self.context.fs;
         let bases = log_sizes(&fs.read_dir(&self.dir)?).into_keys();
         // Later segments go first, so that an error or a crash leaves no gap.

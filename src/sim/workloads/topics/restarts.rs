@@ -315,3 +315,37 @@ fn the_sync_interval_of_a_record_begins_after_a_slow_sync_in_its_turn() {
         });
     }
 }
+
+#[test]
+fn a_record_that_a_failed_sync_refused_has_left_the_files_before_the_response() {
+    let segments = |sim: &Sim| {
+        let entries = sim.disk.borrow().files.read_dir(Path::new("/data/a-0"));
+        crate::storage::names::log_sizes(&entries.unwrap())
+    };
+    // The first operation of an append is its write. With 150 bytes, the record begins a segment.
+    for (policy, size, kind, skip) in [
+        (FsyncPolicy::Always, 9000, FaultKind::Io, 1),
+        (FsyncPolicy::Always, 9000, FaultKind::NoSpaceAtSync, 0),
+        (FsyncPolicy::Never, 9000, FaultKind::Io, 1),
+        (FsyncPolicy::Never, 150, FaultKind::NoSpaceAtSync, 1),
+    ] {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().fsync = policy;
+        run(&sim, async move |sim| {
+            let mut client = sim.connect("script").await;
+            let configs = format!("record.version=2 flush.messages=1 segment.bytes={size}");
+            client.must(&format!("CREATE a {configs}")).await;
+            let put = format!("PUT a {}", "x".repeat(80));
+            client.must(&put).await;
+            let before: u64 = segments(&sim).values().sum();
+            fail_next_sync(&sim, kind, skip);
+            client.command(&put).await.unwrap_err();
+            let after: u64 = segments(&sim).values().sum();
+            assert_eq!(after, before, "{policy} {size} {kind:?}");
+            assert_eq!(client.listing("READ a 0").await.unwrap().len(), 1);
+            sim.crash(Crash::Kill);
+            let mut client = sim.connect("script").await;
+            assert_eq!(client.command(&put).await.unwrap()[1], 1);
+        });
+    }
+}
