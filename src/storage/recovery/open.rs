@@ -244,14 +244,15 @@ impl<F: Fs> Log<F> {
         // Later segments go first, so that an error or a crash leaves no gap.
         for base in bases.rev().take_while(|base| *base > end.base) {
             self.remove_segment(base)?;
+            fs.sync_dir(&self.dir)?;
         }
-        fs.sync_dir(&self.dir)?;
         let log = fs.open(&segment_file(&self.dir, end.base, "log"), OpenMode::Write)?;
         // Before a torn end is cut off nothing is appended, and none may go without a copy.
         if self.pending_cut.is_none() && log.len()? > end.position {
             log.set_len(end.position)?;
         }
-        Ok(())
+        // An earlier removal may not be durable yet.
+        fs.sync_dir(&self.dir)
     }
 
     fn open_anew(&mut self, now_ms: i64) -> Result<bool, Error> {

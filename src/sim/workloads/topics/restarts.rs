@@ -339,7 +339,12 @@ fn a_record_that_a_failed_sync_refused_has_left_the_files_before_the_response() 
             client.must(&put).await;
             let before: u64 = segments(&sim).values().sum();
             fail_next_sync(&sim, kind, skip);
+            if size == 9000 {
+                // The truncation must not wait for the directory's sync, which fails too.
+                fail_next_sync(&sim, FaultKind::Io, 1);
+            }
             client.command(&put).await.unwrap_err();
+            sim.disk.borrow_mut().end_faults();
             let after: u64 = segments(&sim).values().sum();
             assert_eq!(after, before, "{policy} {size} {kind:?}");
             assert_eq!(client.listing("READ a 0").await.unwrap().len(), 1);
