@@ -1,4 +1,6 @@
 //! A backup locks the directory `topics`. While the ends that the broker names for it hold, no byte below them changes.
+//!
+//! Renames that began before the pause may still complete. They depend only on records below the ends, and `backup` copies either side of them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,8 +45,9 @@ async fn back_up(sim: &Sim) {
             let Some((before, after)) = before.zip(after) else {
                 continue;
             };
-            for (path, bytes) in before {
-                let is_same = after.get(&path) == Some(&bytes);
+            for (index, (path, bytes)) in before.into_iter().enumerate() {
+                // Retention renames one segment at a time.
+                let is_same = after.get(&path).map_or(index == 0, |now| *now == bytes);
                 assert!(is_same, "{sim:?}: {} changed", path.display());
             }
         }
@@ -57,7 +60,7 @@ fn ends(files: &MemFs) -> Option<String> {
     Some(String::from_utf8(bytes).unwrap()).filter(|text| text.ends_with("end\n"))
 }
 
-/// What a backup copies of the partition in a line of [`ends`]. `None` for other lines, and if its topic was deleted.
+/// What a backup copies of the partition in a line of [`ends`]. `None` for other lines, a deleted topic, and during a segment replacement.
 fn segments(files: &MemFs, line: &str) -> Option<BTreeMap<PathBuf, Vec<u8>>> {
     let [topic, id, partition, _, _, base, size] = line.split(' ').collect::<Vec<_>>()[..] else {
         return None;
@@ -68,10 +71,14 @@ fn segments(files: &MemFs, line: &str) -> Option<BTreeMap<PathBuf, Vec<u8>>> {
         return None;
     }
     let dir = PathBuf::from(format!("/data/{topic}-{partition}"));
+    let has_suffix = |path: &Path, suffix: &str| path.extension() == Some(suffix.as_ref());
+    if list(files, &dir).any(|path| has_suffix(&path, "replace")) {
+        return None;
+    }
     let last = dir.join(format!("{base:0>20}.log"));
     let mut copies = BTreeMap::new();
     for path in list(files, &dir).filter(|path| *path <= last) {
-        if path.extension().is_some_and(|suffix| suffix == "log")
+        if has_suffix(&path, "log")
             && let Ok(mut bytes) = read_file(files, &path, 1 << 30)
         {
             if path == last {
@@ -81,4 +88,34 @@ fn segments(files: &MemFs, line: &str) -> Option<BTreeMap<PathBuf, Vec<u8>>> {
         }
     }
     Some(copies)
+}
+
+#[test]
+fn a_segment_replacement_that_began_before_the_pause_may_complete() {
+    let sim = Sim::new(0);
+    sim.configure("log.cleaner.backoff.ms", "150");
+    sim.spawn("writer", async |sim| {
+        let mut client = sim.connect("writer").await;
+        let configs = "cleanup.policy=compact segment.bytes=200 min.cleanable.dirty.ratio=0";
+        client.must(&format!("CREATE a {configs}")).await;
+        sim.spawn("backup", async |sim| {
+            while sim.time() < 60_000 {
+                sim.sleep(sim.random(200..600)).await;
+                back_up(&sim).await;
+            }
+        });
+        while sim.time() < 60_000 {
+            client.must(&format!("PUT a:key {}", "x".repeat(60))).await;
+            if sim.one_in(10) {
+                // It waits for a replacement in flight.
+                client.must("ALTER a retention.bytes=default").await;
+            }
+            sim.sleep(30).await;
+        }
+    });
+    let mut machine = crate::sim::machine::Machine::new(&sim);
+    machine.step();
+    machine.fs.put_off(20);
+    machine.run_clients();
+    assert!(machine.finish().events["backup"] > 0);
 }
