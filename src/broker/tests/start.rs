@@ -39,6 +39,28 @@ fn what_many_partitions_hold_is_on_the_disk_when_a_stop_is_over() {
 }
 
 #[test]
+fn a_shutdown_with_few_descriptors_does_not_sync_each_log() {
+    let syncs = |open_files| {
+        let mut rig = Rig::new(FsyncPolicy::Never);
+        rig.broker.store.context.set_open_files(open_files);
+        rig.create("a", 60, &[]);
+        for number in 0..60 {
+            rig.put(&format!("a/{number}"), "x");
+        }
+        let before = rig.mem.syncs();
+        rig.broker.close(&rig.clock).expect("a clean shutdown");
+        let syncs = rig.mem.syncs() - before;
+        let mut after = rig.crashed();
+        for number in 0..60 {
+            assert_eq!(after.values(&format!("a/{number}")), ["x"]);
+        }
+        syncs
+    };
+    let (few, enough) = (syncs(90), syncs(1000));
+    assert!(few <= enough + 2, "{few} syncs, {enough} without a limit");
+}
+
+#[test]
 fn a_second_broker_is_refused_and_told_what_to_do() {
     let rig = Rig::new(FsyncPolicy::Never);
     let error =

@@ -17,6 +17,13 @@ pub(crate) struct Mark {
     pub(crate) position: u64,
 }
 
+impl Mark {
+    /// Where the bytes after this mark begin in its own or a later segment.
+    pub(in crate::storage) fn position_in(self, base: i64) -> u64 {
+        if self.base == base { self.position } else { 0 }
+    }
+}
+
 /// The four ends of a log, and the one that it was opened with.
 #[derive(Debug)]
 pub(in crate::storage) struct Marks {

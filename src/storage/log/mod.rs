@@ -241,12 +241,7 @@ impl<F: Fs> Log<F> {
         if self.health.is_read_only || has_more || self.marks.synced() == self.marks.written() {
             return self.sync();
         }
-        let durable = self.marks.synced();
-        let from = if durable.base == self.active.base {
-            durable.position
-        } else {
-            0
-        };
+        let from = self.marks.synced().position_in(self.active.base);
         let len = self.marks.written().position.saturating_sub(from);
         let result = self.active.log.finish_writeback(from, len);
         self.conclude_sync(result)?;

@@ -219,13 +219,8 @@ impl<F: Fs> Log<F> {
         let mut left = REWRITE_BYTES_MAX;
         for base in bases {
             let path = segment_file(&self.dir, base, "log");
-            let from = if base == durable.base {
-                durable.position
-            } else {
-                0
-            };
             let file = self.context.fs.open(&path, OpenMode::Write);
-            file.and_then(|file| rewrite(&file, from, &mut left))
+            file.and_then(|file| rewrite(&file, durable.position_in(base), &mut left))
                 .map_err(Error::io("rewrite", &path))?;
         }
         Ok(())

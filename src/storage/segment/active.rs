@@ -188,6 +188,10 @@ impl<F: Fs> Active<F> {
         // Holds the log open until the index rows are written: if they fail, `revert` cuts it. Where it cannot be opened, there is nothing to cut.
         let _log = self.log.get()?;
         self.log.write_all_at(entries, self.written.bytes)?;
+        self.write_indexes()
+    }
+
+    fn write_indexes(&mut self) -> io::Result<()> {
         self.index.write_pending()?;
         self.time.write_pending()?;
         self.index.commit();
@@ -269,7 +273,7 @@ impl<F: Fs> Active<F> {
     /// Writes the last time row and cuts the index files to their rows. Everything is written before.
     pub(in crate::storage) fn trim(&mut self) -> io::Result<()> {
         self.note_time();
-        self.write(&[])?;
+        self.write_indexes()?;
         self.index.trim()?;
         self.time.trim()
     }

@@ -139,6 +139,13 @@ impl<F: Fs> SegmentFile<F> {
         Ok(file)
     }
 
+    /// Closes the file unless it is in use. Otherwise the next file that is opened may displace a log, which costs a sync.
+    pub(in crate::storage) fn release(&self) {
+        if self.all.close(&self.file) {
+            self.all.open.borrow_mut().remove(&self.file.place.get());
+        }
+    }
+
     /// What the sync that closed the file met, if nobody was told yet.
     pub(in crate::storage) fn tell_failure(&self) -> io::Result<()> {
         self.file.tell_failure()

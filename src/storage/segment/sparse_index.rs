@@ -278,9 +278,10 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
             return Ok(());
         };
         // A file that cannot be opened keeps its mapping, and its room.
-        let _opened = file.get()?;
+        file.get()?;
         self.map = None;
-        file.set_len((self.rows * R::BYTES) as u64)
+        let len = (self.rows * R::BYTES) as u64;
+        file.set_len(len).map(|()| file.release())
     }
 
     /// fdatasync.
