@@ -76,7 +76,7 @@ pub struct LogContext<F: Fs> {
 impl<F: Fs> LogContext<F> {
     /// A context with nothing open.
     pub fn new(fs: F, fsync: FsyncPolicy, checkpoints: Rc<Checkpoints<F>>) -> Self {
-        let handles = Rc::new(Handles::new());
+        let handles = Rc::new(Handles::new(fs.open_files_max()));
         let files = OpenFiles::new(fs.clone(), Rc::clone(&handles) as Rc<dyn Spare>);
         Self {
             fs,

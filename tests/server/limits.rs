@@ -271,6 +271,35 @@ fn whoever_starts_with_few_descriptors_serves_somebody() {
 }
 
 #[test]
+fn a_start_after_a_kill_needs_no_more_descriptors_than_the_broker_had() {
+    for descriptors in [64, 256] {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        let start = || Server::start_with_descriptors(&data, descriptors, &["--fsync", "never"]);
+        let server = start();
+        let mut client = server.client();
+        let create = "CREATE t partitions=200 record.version=3 segment.bytes=1024";
+        assert_eq!(client.ask(create), "OK");
+        // Each record rolls a segment, and recovery reads the sealed ones for their producers.
+        let value = "x".repeat(600);
+        for offset in 0..3 {
+            for n in 0..200 {
+                client.send(&format!("PUT t/{n} {value}\n"));
+            }
+            for n in 0..200 {
+                assert_eq!(client.line(), format!("OK {n} {offset}"));
+            }
+        }
+        server.kill();
+        let server = start();
+        let mut client = server.client();
+        for n in 0..200 {
+            assert_eq!(client.list(&format!("READ t/{n} 0")).0, "OK 3 3 3");
+        }
+    }
+}
+
+#[test]
 fn partitions_at_rest_need_no_descriptor() {
     for fsync in ["always", "never"] {
         let dir = tempfile::tempdir().unwrap();

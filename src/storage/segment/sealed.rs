@@ -24,7 +24,7 @@ use super::window::Window;
 use crate::storage::names::segment_file;
 
 /// How many sealed segments are open at once, at the most, when nobody reads them.
-pub(in crate::storage) const OPEN_SEALED_MAX: usize = 128;
+const OPEN_SEALED_MAX: u64 = 128;
 
 /// Bytes that checks of a sealed segment read at once.
 const CHECK_CHUNK_BYTES: usize = 8 * 1024;
@@ -201,13 +201,15 @@ struct Held<F: Fs> {
 pub(in crate::storage) struct Handles<F: Fs> {
     held: RefCell<HashMap<(u64, i64), Held<F>>>,
     uses: RefCell<u64>,
+    capacity: u64,
 }
 
 impl<F: Fs> Handles<F> {
-    pub(in crate::storage) fn new() -> Self {
+    pub(in crate::storage) fn new(descriptor_limit: u64) -> Self {
         Self {
             held: RefCell::new(HashMap::new()),
             uses: RefCell::new(0),
+            capacity: OPEN_SEALED_MAX.min(descriptor_limit / 8),
         }
     }
 
@@ -225,7 +227,7 @@ impl<F: Fs> Handles<F> {
         }
         let opened = Rc::new(open()?);
         let mut held = self.held.borrow_mut();
-        if held.len() >= OPEN_SEALED_MAX {
+        if held.len() as u64 >= self.capacity {
             let oldest = held.iter().min_by_key(|(_, held)| held.used);
             if let Some((&key, _)) = oldest {
                 held.remove(&key);
