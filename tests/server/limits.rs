@@ -284,7 +284,7 @@ fn a_start_after_a_kill_needs_no_more_descriptors_than_the_broker_had() {
         let value = "x".repeat(600);
         for offset in 0..3 {
             for n in 0..200 {
-                client.send(&format!("PUT t/{n} {value}\n"));
+                client.send(format!("PUT t/{n} {value}\n"));
             }
             for n in 0..200 {
                 assert_eq!(client.line(), format!("OK {n} {offset}"));
