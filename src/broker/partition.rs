@@ -3,6 +3,7 @@
 //! A partition's key is its place in a table. Keys go into runs, so one that was freed is given anew only after the turn.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::Path;
 
 use crate::api::{
@@ -15,12 +16,37 @@ use crate::storage::Log;
 
 use super::registry::TopicId;
 
-/// Why appends of this turn are lost.
-#[derive(Debug, Clone)]
-pub(super) struct Failure {
-    /// What is below was appended before and is not touched by it.
-    pub(super) good_below: i64,
-    pub(super) error: RequestError,
+/// One partition's appends since the last flush.
+#[derive(Debug)]
+pub(super) struct Unflushed {
+    /// Includes those of failed appends.
+    offsets: Range<i64>,
+    bytes_before: u64,
+    failure: Option<Failure>,
+}
+
+/// The first error of a write or sync. Every later append gets it too, so that no offset is assigned twice before the flush.
+#[derive(Debug)]
+struct Failure {
+    good_below: i64,
+    error: RequestError,
+}
+
+impl Unflushed {
+    /// Refuses the appends from `good_below` on, and returns the error that they get.
+    pub(super) fn fail(&mut self, good_below: i64, error: RequestError) -> &RequestError {
+        let failure = self.failure.get_or_insert(Failure { good_below, error });
+        failure.good_below = failure.good_below.min(good_below);
+        &failure.error
+    }
+
+    /// Refuses the appends that a failed sync has left above the durable offset.
+    pub(super) fn fail_sync(&mut self, durable: i64, error: RequestError) {
+        // A retried batch may lie below these offsets, and not be durable either.
+        if self.failure.is_some() || !self.offsets.is_empty() || durable < self.offsets.start {
+            self.fail(durable, error);
+        }
+    }
 }
 
 /// A partition that is open.
@@ -31,16 +57,8 @@ pub(super) struct Partition<F: Fs> {
     /// Its number in the topic.
     pub(super) number: u32,
     pub(super) traffic: Traffic,
-    /// Whether this turn tried to append to it: it is then on the turn's list.
-    pub(super) is_dirty: bool,
-    /// Where this turn's appends begin.
-    pub(super) turn_start: i64,
-    /// Where they would end if none had failed.
-    pub(super) turn_end: i64,
-    /// [`Log::bytes`] before the turn.
-    pub(super) bytes_before: u64,
-    /// The first write failure of this turn; every later append of the turn gets the same.
-    pub(super) failure: Option<Box<Failure>>,
+    /// What was appended since the last flush.
+    pub(super) unflushed: Option<Unflushed>,
     /// Of write failures.
     pub(super) warnings: Warnings,
     /// Whether its durable end moved since the last checkpoint: it is then on that list.
@@ -56,11 +74,7 @@ impl<F: Fs> Partition<F> {
             topic,
             number,
             traffic: Traffic::default(),
-            is_dirty: false,
-            turn_start: 0,
-            turn_end: 0,
-            bytes_before: 0,
-            failure: None,
+            unflushed: None,
             warnings: Warnings::default(),
             is_moved: false,
             is_synced_with_all: None,
@@ -75,15 +89,51 @@ impl<F: Fs> Partition<F> {
             .get_or_insert_with(|| fs.is_synced_with(self.log.dir(), data_dir).unwrap_or(false))
     }
 
-    /// Remembers how the log stood before the first append of a turn.
-    pub(super) fn begin_turn(&mut self) {
+    /// Records the state of the log before the first append of a flush.
+    pub(super) fn begin_appends(&mut self) {
+        let (start, bytes_before) = (self.log.log_end_offset(), self.log.bytes());
         // For its part of the flush. The first write also allocates blocks for the log and both indexes.
-        let files = if self.log.bytes() == 0 { 4 } else { 1 };
-        crate::work::charge(files * crate::work::FILE);
-        self.is_dirty = true;
-        self.turn_start = self.log.log_end_offset();
-        self.turn_end = self.turn_start;
-        self.bytes_before = self.log.bytes();
+        crate::work::charge(if bytes_before == 0 { 4 } else { 1 } * crate::work::FILE);
+        self.unflushed = Some(Unflushed {
+            offsets: start..start,
+            bytes_before,
+            failure: None,
+        });
+    }
+
+    /// The error that every append gets until the next flush.
+    pub(super) fn append_error(&self) -> Option<&RequestError> {
+        Some(&self.unflushed.as_ref()?.failure.as_ref()?.error)
+    }
+
+    /// Extends the unflushed appends to the offset `end`.
+    pub(super) fn note_appended(&mut self, end: i64) {
+        if let Some(unflushed) = &mut self.unflushed {
+            unflushed.offsets.end = unflushed.offsets.end.max(end);
+        }
+    }
+
+    /// Ends the unflushed appends. Unless one failed, all offsets below `end` are acknowledged.
+    pub(super) fn take_verdict(&mut self, end: i64) -> Verdict {
+        let failure = self.unflushed.take().and_then(|appends| appends.failure);
+        Verdict {
+            good_below: failure.as_ref().map_or(end, |failure| failure.good_below),
+            error: failure.map(|failure| failure.error.into()),
+        }
+    }
+
+    /// Ends the appends after their flush, and adds them to the broker's totals.
+    pub(super) fn end_flush(&mut self, total: &mut Traffic, errors: &mut u64) -> Verdict {
+        if let Some(unflushed) = &self.unflushed {
+            let Range { start, end } = unflushed.offsets;
+            let failure = unflushed.failure.as_ref();
+            let good_end = failure.map_or(end, |failure| failure.good_below.clamp(start, end));
+            let bytes = self.log.bytes().saturating_sub(unflushed.bytes_before);
+            self.traffic.add_in(good_end.abs_diff(start), bytes);
+            total.add_in(good_end.abs_diff(start), bytes);
+            *errors += end.abs_diff(good_end);
+        }
+        self.take_verdict(self.log.log_end_offset())
     }
 
     /// Its line of DESCRIBE.

@@ -98,7 +98,7 @@ impl<F: Fs> Caller<'_, F> {
         if broker.is_topic_busy(TARGET.topic) {
             return Ok(None);
         }
-        let Some(Partition { log, is_dirty, .. }) = self.schema_partition()? else {
+        let Some(Partition { log, unflushed, .. }) = self.schema_partition()? else {
             let broker = self.authorize_change(operation, resource)?;
             broker.store.look_at_owner(now)?;
             broker
@@ -115,7 +115,7 @@ impl<F: Fs> Caller<'_, F> {
             );
         }
         if log.log_end_offset() != offset {
-            return match (is_dirty, log.is_read_only()) {
+            return match (unflushed.is_some(), log.is_read_only()) {
                 (true, _) => Ok(None),
                 (_, true) => Err(errors::of_append(&log.refusal())),
                 _ => unavailable("_schemas has an open transaction; try again when it has ended"),

@@ -232,7 +232,7 @@ impl<F: Fs> Coordinator<'_, F> {
             }
         };
         let end = partition.log.log_end_offset();
-        partition.turn_end = partition.turn_end.max(end);
+        partition.note_appended(end);
         appended.map_err(|error| self.store.refuse_append(route.key, &error))?;
         Ok(Run {
             key: route.key,

@@ -113,7 +113,7 @@ impl<F: Fs> Store<F> {
             Some(partition) if partition.log.is_offline() => {
                 return Err(crate::broker::errors::of_system(&partition.log.refusal()));
             }
-            Some(partition) if partition.is_dirty => partition.log.write().err(),
+            Some(partition) if partition.unflushed.is_some() => partition.log.write().err(),
             Some(_) => None,
         };
         if let Some(error) = error {

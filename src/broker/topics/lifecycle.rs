@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{
-    ConnectionId, ErrorCode, Now, PartitionKey, Payload, Request, RequestError, Target, Verdict,
-    counted, invalid_request,
+    ConnectionId, ErrorCode, Now, PartitionKey, Payload, Request, RequestError, Target, counted,
+    invalid_request,
 };
 use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::store::Store;
@@ -318,21 +318,12 @@ impl<F: Fs> Store<F> {
 
     /// Forgets a partition of a deleted topic: its appends of this turn get their verdict, its readers an error. Returns its log.
     fn drop_partition(&mut self, key: PartitionKey, topic: &str) -> Option<Log<F>> {
-        let partition = self.partitions.remove(key)?;
+        let mut partition = self.partitions.remove(key)?;
         self.cleaner.release(key);
         self.durability.due.remove(&key);
         self.durability.sealed.remove(&key);
         // They were appended, and then deleted with all others: nothing is left to be synced for them.
-        let verdict = match partition.failure {
-            None => Verdict {
-                good_below: i64::MAX,
-                error: None,
-            },
-            Some(failure) => Verdict {
-                good_below: failure.good_below,
-                error: Some(failure.error.into()),
-            },
-        };
+        let verdict = partition.take_verdict(i64::MAX);
         self.partitions.decide(key, verdict);
         self.waiters.end(key, &errors::topic_deleted(topic));
         Some(partition.log)

@@ -252,7 +252,8 @@ impl<F: Fs> Store<F> {
         now: Now,
         how: impl FnOnce(&mut Log<F>) -> Result<Retirement<F::File>, Error>,
     ) -> Look {
-        let Some(partition) = self.partitions.get_mut(key).filter(|p| !p.is_dirty) else {
+        let found = self.partitions.get_mut(key);
+        let Some(partition) = found.filter(|p| p.unflushed.is_none()) else {
             return Look::Nothing;
         };
         let before = Before::of(&partition.log);

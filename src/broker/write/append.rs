@@ -8,7 +8,6 @@ use crate::storage::Error;
 use crate::storage::data_dir::DataDir;
 
 use super::route::Route;
-use crate::broker::partition::{Failure, Partition};
 use crate::broker::{errors, is_internal};
 
 impl<F: Fs> Store<F> {
@@ -30,50 +29,12 @@ impl<F: Fs> Store<F> {
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
 
-    /// The first step of every append, before its topic may be created or altered: checks that the directory is ours, writable and has room.
-    #[inline]
-    pub(in crate::broker) fn begin_append(&mut self, now: Now) -> Result<(), RequestError> {
-        if !self.durability.has_checked_appends || self.ownership.is_refused() {
-            self.last_heard = now.mono;
-            self.note_time(now);
-            self.check_appends(now)?;
-        }
-        Ok(())
-    }
-
     /// Lets the logs know the time, so that a step of the wall clock ages nothing.
     pub(in crate::broker) fn note_time(&mut self, now: Now) {
         if let Some(by_ms) = self.context.note_step(now) {
             for partition in self.partitions.iter_mut() {
                 partition.log.follow_clock(by_ms);
             }
-        }
-    }
-
-    /// The last step before an append is stored. Later appends of the turn skip the checks of [`Self::begin_append`].
-    #[inline]
-    pub(in crate::broker) fn add_append(&mut self, key: PartitionKey) -> Result<(), RequestError> {
-        self.durability.has_checked_appends = true;
-        self.add_to_flush(key).map(drop)
-    }
-
-    /// Adds a partition to this turn's flush; fails if one of its writes has failed in this turn.
-    #[inline]
-    pub(in crate::broker) fn add_to_flush(
-        &mut self,
-        key: PartitionKey,
-    ) -> Result<&mut Partition<F>, RequestError> {
-        let partition = self
-            .partitions
-            .get_mut(key)
-            .ok_or_else(errors::topic_is_gone)?;
-        if !partition.is_dirty {
-            partition.begin_turn();
-            self.durability.dirty.push(key);
-        }
-        match &partition.failure {
-            Some(failure) => Err(failure.error.clone()),
-            None => Ok(partition),
         }
     }
 
@@ -137,7 +98,7 @@ impl<F: Fs> Store<F> {
         };
         let run = (count > 0).then(|| run(first_offset, count, false));
         if count > 0 {
-            partition.turn_end = first_offset + i64::from(count);
+            partition.note_appended(first_offset + i64::from(count));
         }
         let error = refused.map(|error| self.refuse_append(route.key, &error));
         (run, error)
@@ -159,7 +120,7 @@ impl<F: Fs> Store<F> {
         };
         match partition.log.append_packed(batch, now.wall_ms) {
             Ok((first_offset, last_offset)) => {
-                partition.turn_end = last_offset + 1;
+                partition.note_appended(last_offset + 1);
                 Ok(first_offset)
             }
             Err(error) => Err(self.refuse_append(key, &error)),
@@ -198,11 +159,10 @@ impl<F: Fs> Store<F> {
         let Some(partition) = self.partitions.get_mut(key) else {
             return answer;
         };
-        let failure = partition.failure.get_or_insert(Box::new(Failure {
-            good_below: partition.log.written_offset(),
-            error: answer,
-        }));
-        let answer = failure.error.clone();
+        let answer = match &mut partition.unflushed {
+            Some(appends) => appends.fail(partition.log.written_offset(), answer).clone(),
+            None => answer,
+        };
         if partition.log.is_full() {
             self.schedule_reopening(key);
         } else if partition.log.has_failed() {

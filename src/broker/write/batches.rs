@@ -86,7 +86,7 @@ impl<F: Fs> Store<F> {
         // A duplicate shares the fate of the first copy, which may still be in the write buffer: the flush decides on its offsets.
         match partition.log.append_encoded(batch, head, now.wall_ms) {
             Ok(placed) => {
-                partition.turn_end = partition.turn_end.max(placed.last_offset + 1);
+                partition.note_appended(placed.last_offset + 1);
                 Ok(AppendedBatch {
                     run: Run {
                         key,
@@ -185,7 +185,7 @@ impl<F: Fs> Store<F> {
         };
         match appended {
             Ok((first_offset, last_offset)) => {
-                partition.turn_end = partition.turn_end.max(last_offset + 1);
+                partition.note_appended(last_offset + 1);
                 Ok(first_offset)
             }
             Err(error) => Err(self.refuse_append(key, &error)),

@@ -6,6 +6,7 @@ use crate::api::{ApiError, ErrorCode, PartitionKey, RequestError};
 use crate::broker::deadlines::Deadlines;
 use crate::clock::earliest;
 
+use super::flush::DirtyPartitions;
 use super::sync_rounds::SyncRounds;
 
 /// Why an internal topic may not hold what its coordinator has in memory.
@@ -19,11 +20,9 @@ pub(in crate::broker) struct StateFailure {
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Durability {
     /// Partitions that this turn tried to append to, each once.
-    pub(in crate::broker) dirty: Vec<PartitionKey>,
+    pub(in crate::broker) dirty: DirtyPartitions,
     /// When partitions with unsynced records are synced.
     pub(in crate::broker) due: Deadlines<PartitionKey>,
-    /// Whether an append of this turn has passed `check_appends`, which then holds for the others.
-    pub(in crate::broker) has_checked_appends: bool,
     /// The first failure of a state log since the coordinators loaded their state.
     pub(in crate::broker) state_failure: Option<StateFailure>,
     /// Whether startup could not read the offsets and members of groups, and no reload has read them since.

@@ -14,16 +14,68 @@ use crate::storage::{Error, FsyncPolicy, Log};
 
 use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::errors;
-use crate::broker::partition::Failure;
+use crate::broker::partition::Partition;
 
 /// Interval between tries while the disk is full.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 
+/// The partitions that have unflushed appends.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct DirtyPartitions {
+    keys: Vec<PartitionKey>,
+    /// Whether an append has passed `check_appends`, which then holds until the flush.
+    is_checked: bool,
+}
+
+impl DirtyPartitions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+}
+
 impl<F: Fs> Store<F> {
+    /// The first step of every append, before its topic may be created or altered: checks that the directory is ours, writable and has room.
+    #[inline]
+    pub(in crate::broker) fn begin_append(&mut self, now: Now) -> Result<(), RequestError> {
+        if !self.durability.dirty.is_checked || self.ownership.is_refused() {
+            self.last_heard = now.mono;
+            self.note_time(now);
+            self.check_appends(now)?;
+        }
+        Ok(())
+    }
+
+    /// The last step before an append is stored. Later appends of the turn skip the checks of [`Self::begin_append`].
+    #[inline]
+    pub(in crate::broker) fn add_append(&mut self, key: PartitionKey) -> Result<(), RequestError> {
+        self.durability.dirty.is_checked = true;
+        self.add_to_flush(key).map(drop)
+    }
+
+    /// Adds a partition to this turn's flush; fails if one of its writes has failed in this turn.
+    #[inline]
+    pub(in crate::broker) fn add_to_flush(
+        &mut self,
+        key: PartitionKey,
+    ) -> Result<&mut Partition<F>, RequestError> {
+        let partition = self
+            .partitions
+            .get_mut(key)
+            .ok_or_else(errors::topic_is_gone)?;
+        if partition.unflushed.is_none() {
+            partition.begin_appends();
+            self.durability.dirty.keys.push(key);
+        }
+        match partition.append_error() {
+            Some(error) => Err(error.clone()),
+            None => Ok(partition),
+        }
+    }
+
     /// Writes every partition that was appended to, syncs as the policy says, and publishes.
     pub(in crate::broker) fn flush_logs(&mut self, clock: &dyn Clock) {
         if !self.durability.dirty.is_empty() {
-            let mut dirty = std::mem::take(&mut self.durability.dirty);
+            let mut dirty = std::mem::take(&mut self.durability.dirty.keys);
             for &key in dirty.iter().filter(|&&key| self.waiters.has_readers(key)) {
                 if let Some(partition) = self.partitions.get(key) {
                     partition.log.enable_tail_cache();
@@ -35,9 +87,9 @@ impl<F: Fs> Store<F> {
                 self.flush_partition(key, clock);
             }
             // Its memory is used again in the next turn.
-            self.durability.dirty = dirty;
+            self.durability.dirty.keys = dirty;
         }
-        self.durability.has_checked_appends = false;
+        self.durability.dirty.is_checked = false;
     }
 
     /// Under `always`, starts the writeback of all these partitions, so that their syncs overlap. A `syncfs` would also wait for other programs' files.
@@ -71,24 +123,10 @@ impl<F: Fs> Store<F> {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
-        partition.is_dirty = false;
         if partition.log.has_failed() {
             partition.log.discard_refused();
         }
-        let failure = partition.failure.take();
-        let end = partition.log.log_end_offset();
-        let verdict = Verdict {
-            good_below: failure.as_ref().map_or(end, |failure| failure.good_below),
-            error: failure.map(|failure| failure.error.into()),
-        };
-        let good_end = verdict
-            .good_below
-            .clamp(partition.turn_start, partition.turn_end);
-        let records = u64::try_from(good_end - partition.turn_start).unwrap_or(0);
-        let bytes = partition.log.bytes().saturating_sub(partition.bytes_before);
-        partition.traffic.add_in(records, bytes);
-        self.stats.traffic.add_in(records, bytes);
-        self.stats.errors += u64::try_from(partition.turn_end - good_end).unwrap_or(0);
+        let verdict = partition.end_flush(&mut self.stats.traffic, &mut self.stats.errors);
         if partition.log.has_background() {
             self.schedule_background(key, clock.mono());
         }
@@ -144,7 +182,7 @@ impl<F: Fs> Store<F> {
             return;
         };
         let is_full = partition.log.is_full();
-        if is_full && partition.is_dirty {
+        if is_full && partition.unflushed.is_some() {
             // It is opened anew when its time has come, and not for each append.
             return self.fail_sync(key, &Error::ReadOnly);
         }
@@ -185,20 +223,10 @@ impl<F: Fs> Store<F> {
             self.durability.failed.get_or_insert_with(|| answer.clone());
         }
         self.note_failure(key, &answer);
-        let Some(partition) = self.partitions.get_mut(key) else {
-            return;
-        };
-        let durable = partition.log.durable_offset();
-        let before = partition.failure.take();
-        // A batch that was sent again may stand below the turn's start, and not be durable either.
-        let has_appends =
-            partition.turn_end > partition.turn_start || durable < partition.turn_start;
-        if partition.is_dirty && (before.is_some() || has_appends) {
-            // Later appends of the turn were answered with the first error, so it stays; fewer records may be good now.
-            let (good_below, error) = before.map_or((durable, answer), |before| {
-                (before.good_below.min(durable), before.error)
-            });
-            partition.failure = Some(Box::new(Failure { good_below, error }));
+        if let Some(partition) = self.partitions.get_mut(key)
+            && let Some(unflushed) = &mut partition.unflushed
+        {
+            unflushed.fail_sync(partition.log.durable_offset(), answer);
         }
     }
 

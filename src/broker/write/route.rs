@@ -115,7 +115,7 @@ impl<F: Fs> Store<F> {
             let key = keys.get(number as usize);
             let partition = key.and_then(|&key| partitions.get(key));
             partition.is_some_and(|p| {
-                p.failure.is_none()
+                p.append_error().is_none()
                     && (!p.log.is_read_only() || p.log.is_full() && !p.log.is_offline())
             })
         };

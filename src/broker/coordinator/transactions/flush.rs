@@ -128,10 +128,8 @@ impl<F: Fs> Coordinator<'_, F> {
         settling.keys = self.txn_partitions(&settling.id);
         let mut dirty = settling.keys.clone();
         dirty.retain(|&key| {
-            self.store
-                .partitions
-                .get(key)
-                .is_some_and(|found| found.is_dirty && found.log.is_dirty())
+            let found = self.store.partitions.get(key);
+            found.is_some_and(|found| found.unflushed.is_some() && found.log.is_dirty())
         });
         if dirty.len() > 1 {
             self.store.journal_appends(&dirty, clock);
@@ -259,11 +257,8 @@ impl<F: Fs> Coordinator<'_, F> {
             ..decision.producer
         };
         // For the write, which the markers of a partition share.
-        let is_shared = self
-            .store
-            .partitions
-            .get(key)
-            .is_some_and(|found| found.is_dirty);
+        let found = self.store.partitions.get(key);
+        let is_shared = found.is_some_and(|found| found.unflushed.is_some());
         work::charge(if is_shared { work::CALL } else { work::FILE });
         let log = &mut self.store.add_to_flush(key)?.log;
         let appended = log.append_marker(producer, decision.outcome, now.wall_ms);
