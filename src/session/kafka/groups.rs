@@ -5,7 +5,7 @@ use std::iter::zip;
 
 use crate::api::{
     GroupDescription, GroupFault, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined,
-    MemberAnswer, Membership, RequestError,
+    MemberAnswer, RequestError,
 };
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
@@ -69,12 +69,7 @@ pub(super) fn sync_group<F: Fs>(
     request: &SyncGroupRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let membership = Membership {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        generation: request.generation_id,
-    };
+    let membership = membership!(request, request.generation_id);
     let assignments = request.assignments.iter();
     let assignments: Vec<(&str, &[u8])> = assignments
         .map(|share| (share.member_id, share.assignment))
@@ -93,12 +88,7 @@ pub(super) fn heartbeat<F: Fs>(
     request: &HeartbeatRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let membership = Membership {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        generation: request.generation_id,
-    };
+    let membership = membership!(request, request.generation_id);
     let result = context.caller.heartbeat(&membership);
     context.answer(&HeartbeatResponse {
         throttle_time_ms: 0,

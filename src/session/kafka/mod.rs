@@ -6,6 +6,18 @@
 //! A client learns the broker's address from Metadata and connects to that: it must be one that the client can reach. So it is the one
 //! that the client has reached already, unless `--advertise` says another.
 
+/// The sender of a group member's request. These messages share field names, but no type.
+macro_rules! membership {
+    ($request:ident, $generation:expr) => {
+        crate::api::Membership {
+            group: $request.group_id,
+            member: $request.member_id,
+            instance: $request.group_instance_id,
+            generation: $generation,
+        }
+    };
+}
+
 mod acls;
 mod apis;
 mod cluster;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::api::{Code, CommittedOffset, Membership};
+use crate::api::{Code, CommittedOffset};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Ticket};
 use crate::fs::Fs;
@@ -99,12 +99,7 @@ fn check_committer<F: Fs>(
     request: &OffsetCommitRequest<'_>,
     caller: &mut Caller<'_, F>,
 ) -> Result<(), ErrorCode> {
-    let membership = Membership {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        generation: request.generation_id_or_member_epoch,
-    };
+    let membership = membership!(request, request.generation_id_or_member_epoch);
     let partitions = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|partition| (topic.name, partition.partition_index.cast_unsigned()))

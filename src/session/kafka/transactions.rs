@@ -2,7 +2,7 @@
 //!
 //! While the markers of an id's last transaction are being written, its requests wait. Kafka answers `CONCURRENT_TRANSACTIONS` there.
 
-use crate::api::{Asked, Code, Membership, RequestError, TxnError, TxnProducer};
+use crate::api::{Asked, Code, RequestError, TxnError, TxnProducer};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::offsets::OffsetCommitPartitionResult;
@@ -163,12 +163,7 @@ fn check_commit<F: Fs>(
         let partitions = topic.partitions.iter();
         partitions.map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
     });
-    let membership = Membership {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        generation: request.generation_id,
-    };
+    let membership = membership!(request, request.generation_id);
     match caller.check_txn_commit(sender, &membership, partitions) {
         Ok(()) => Ok(()),
         Err(error) if error.code == Code::Txn(TxnError::NotAdded) && call.version >= 4 => {
