@@ -144,16 +144,23 @@ pub enum Stream {
     Unix(UnixStream),
 }
 
+/// Evaluates the same expression for both kinds of stream.
+macro_rules! either {
+    ($value:expr, $stream:ident => $call:expr) => {
+        match $value {
+            Self::Tcp($stream) => $call,
+            Self::Unix($stream) => $call,
+        }
+    };
+}
+
 impl Stream {
     /// Whether reading and writing give `WouldBlock` where they would wait.
     ///
     /// # Errors
     /// What the system says.
     pub fn set_nonblocking(&self, is_nonblocking: bool) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.set_nonblocking(is_nonblocking),
-            Self::Unix(stream) => stream.set_nonblocking(is_nonblocking),
-        }
+        either!(self, stream => stream.set_nonblocking(is_nonblocking))
     }
 
     /// How long a read waits; `None` for as long as it takes.
@@ -161,10 +168,7 @@ impl Stream {
     /// # Errors
     /// No time at all; else what the system says.
     pub fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.set_read_timeout(timeout),
-            Self::Unix(stream) => stream.set_read_timeout(timeout),
-        }
+        either!(self, stream => stream.set_read_timeout(timeout))
     }
 
     /// How long a write waits; `None` for as long as it takes.
@@ -172,10 +176,7 @@ impl Stream {
     /// # Errors
     /// No time at all; else what the system says.
     pub fn set_write_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.set_write_timeout(timeout),
-            Self::Unix(stream) => stream.set_write_timeout(timeout),
-        }
+        either!(self, stream => stream.set_write_timeout(timeout))
     }
 
     /// A second handle of the same connection.
@@ -194,28 +195,19 @@ impl Stream {
     /// # Errors
     /// What the system says.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.shutdown(how),
-            Self::Unix(stream) => stream.shutdown(how),
-        }
+        either!(self, stream => stream.shutdown(how))
     }
 }
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.read(buffer),
-            Self::Unix(stream) => stream.read(buffer),
-        }
+        either!(self, stream => stream.read(buffer))
     }
 }
 
 impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.write(bytes),
-            Self::Unix(stream) => stream.write(bytes),
-        }
+        either!(self, stream => stream.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -226,10 +218,7 @@ impl Write for Stream {
 
 impl AsFd for Stream {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        match self {
-            Self::Tcp(stream) => stream.as_fd(),
-            Self::Unix(stream) => stream.as_fd(),
-        }
+        either!(self, stream => stream.as_fd())
     }
 }
 
