@@ -7,7 +7,7 @@ mod map;
 use std::cell::{Cell, RefCell};
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -225,6 +225,15 @@ impl Fs for DiskFs {
 
     fn open_files_max(&self) -> u64 {
         sys::descriptor_limit()
+    }
+
+    fn is_short_of_descriptors(&self) -> bool {
+        let limit = sys::descriptor_limit();
+        // Eight suffice for the sockets that the event loop opens after recovery, and for a first client.
+        let first_spare = limit.saturating_sub((limit / 8).clamp(8, 32));
+        // A new descriptor gets the lowest free number. If none is free, the open itself reports that.
+        let lowest = io::stderr().as_fd().try_clone_to_owned();
+        lowest.is_ok_and(|fd| u64::from(fd.as_raw_fd().unsigned_abs()) >= first_spare)
     }
 
     fn sync_and_close(&self, file: DiskFile) -> Task<io::Result<()>> {

@@ -360,6 +360,11 @@ pub trait Fs: Clone + Debug + 'static {
         u64::MAX
     }
 
+    /// Whether the next open file would take one of the last descriptors.
+    fn is_short_of_descriptors(&self) -> bool {
+        false
+    }
+
     /// Does something with the file system while the caller goes on; one that never waits does it at once.
     fn spawn<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> T + Send + 'static) -> Task<T> {
         Task::over(work(self))

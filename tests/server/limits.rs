@@ -272,7 +272,7 @@ fn whoever_starts_with_few_descriptors_serves_somebody() {
 
 #[test]
 fn a_start_after_a_kill_needs_no_more_descriptors_than_the_broker_had() {
-    for descriptors in [64, 256] {
+    for descriptors in [24, 32, 64, 256] {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let start = || Server::start_with_descriptors(&data, descriptors, &["--fsync", "never"]);

@@ -196,8 +196,8 @@ impl<F: Fs> Log<F> {
             SealedFiles::open(&self.context.fs, &name, checksum)
                 .inspect(|files| self.trust_time_index(&name, files))
         };
-        let get = || self.context.handles.get(self.id, base, open);
-        self.context.files.with_descriptors(get)
+        let open = || self.context.files.with_descriptors(open);
+        self.context.handles.get(self.id, base, open)
     }
 
     /// Remembers the checksum of a sealed segment's time index that was checked or rebuilt.

@@ -13,18 +13,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
 use crate::fs::task::Task;
-use crate::fs::{File, Fs, OpenMode, ReadAt, is_no_file, is_out_of_descriptors};
+use crate::fs::{File, Fs, OpenMode, is_no_file, is_out_of_descriptors};
 
 /// At least so many files stay open, however few the process may have.
 const OPEN_MIN: usize = 8;
-
-/// Descriptors that are left for what opens files without asking here, or fewer where the process may have few: text files, directories.
-const SPARE_DESCRIPTORS: u64 = 32;
 
 /// So many files that were used since the last look are passed over for one that was not.
 const PASSED_OVER_MAX: usize = 64;
@@ -260,8 +256,6 @@ pub(in crate::storage) struct OpenFiles<F: Fs> {
     others: Rc<dyn Spare>,
     /// How many may be open, but for those that are being closed or read.
     pub(in crate::storage) most: Cell<usize>,
-    /// The system gives the lowest free number to a descriptor. From this one on few are left.
-    few_left_from: u64,
     /// By their place: those opened or looked at last have the highest.
     open: RefCell<BTreeMap<u64, Weak<Resting<F::File>>>>,
     next_place: Cell<u64>,
@@ -271,13 +265,11 @@ pub(in crate::storage) struct OpenFiles<F: Fs> {
 impl<F: Fs> OpenFiles<F> {
     /// Half of the files that the process may have open are for active segments.
     pub(in crate::storage) fn new(fs: F, others: Rc<dyn Spare>) -> Self {
-        let limit = fs.open_files_max();
-        let most = usize::try_from(limit / 2).unwrap_or(usize::MAX);
+        let most = usize::try_from(fs.open_files_max() / 2).unwrap_or(usize::MAX);
         Self {
             fs,
             others,
             most: Cell::new(most.max(OPEN_MIN)),
-            few_left_from: limit - SPARE_DESCRIPTORS.min(limit / 8),
             open: RefCell::default(),
             next_place: Cell::new(1),
             closing: RefCell::default(),
@@ -302,12 +294,7 @@ impl<F: Fs> OpenFiles<F> {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<F::File> {
         while self.count() >= self.most.get() && self.close_one() {}
-        let file = self.with_descriptors(|| self.fs.open(path, mode))?;
-        let number = file.fd().and_then(|fd| u64::try_from(fd.as_raw_fd()).ok());
-        if number.is_some_and(|number| number >= self.few_left_from) {
-            self.close_one();
-        }
-        Ok(file)
+        self.with_descriptors(|| self.fs.open(path, mode))
     }
 
     /// Does something that opens files, and does it again as long as it finds no descriptor and others can be closed.
@@ -315,6 +302,10 @@ impl<F: Fs> OpenFiles<F> {
         &self,
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
+        // Files that stay open must leave descriptors for metadata files and background tasks, which cannot close any.
+        if self.fs.is_short_of_descriptors() {
+            self.let_go();
+        }
         loop {
             match work() {
                 Err(error) if is_out_of_descriptors(&error) && self.let_go() => {}
