@@ -461,8 +461,13 @@ impl<F: Fs> Log<F> {
         self.marks.published().offset
     }
 
-    /// Bytes of all .log files.
+    /// Bytes of all .log files, without records that a failed sync refused.
     pub fn bytes(&self) -> u64 {
+        if self.health.has_discarded {
+            let end = self.accepted_end();
+            let sealed = self.segments.range(..end.base);
+            return sealed.map(|(_, segment)| segment.bytes).sum::<u64>() + end.position;
+        }
         self.segments.bytes() + self.active.written.bytes
     }
 

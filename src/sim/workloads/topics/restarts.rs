@@ -347,6 +347,9 @@ fn a_record_that_a_failed_sync_refused_has_left_the_files_before_the_response() 
             sim.disk.borrow_mut().end_faults();
             let after: u64 = segments(&sim).values().sum();
             assert_eq!(after, before, "{policy} {size} {kind:?}");
+            let described = client.listing("DESCRIBE a").await.unwrap();
+            let reported = described.last().unwrap().split('\t').nth(4).unwrap();
+            assert_eq!(reported, before.to_string(), "{policy} {size} {kind:?}");
             assert_eq!(client.listing("READ a 0").await.unwrap().len(), 1);
             sim.crash(Crash::Kill);
             let mut client = sim.connect("script").await;
