@@ -376,6 +376,15 @@ fn a_json_log_holds_only_objects_and_the_error_that_ended_the_broker() {
 }
 
 #[test]
+fn a_windows_path_as_the_data_directory_gets_a_warning() {
+    let expected = ["is a Windows path"];
+    for file in [r"log.dirs=C:\kafka\logs", "log.dir=d:/kafka"] {
+        check((file.as_bytes(), "", ""), 0, &expected);
+    }
+    check((b"", r"MINI_BROKER_DATA_DIR=C:\data", ""), 0, &expected);
+}
+
+#[test]
 fn log_dirs_names_one_directory() {
     for file in ["log.dirs=", "log.dirs=a,b"] {
         check((file.as_bytes(), "", ""), 2, &["exactly one directory"]);

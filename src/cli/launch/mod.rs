@@ -105,6 +105,10 @@ pub(super) fn run(
         crate::fs::disk::skip_syncs();
     }
     let data_dir = plan.data_dir();
+    if let [drive @ (b'A'..=b'Z' | b'a'..=b'z'), b':', ..] = data_dir.as_os_str().as_encoded_bytes()
+    {
+        plan.warnings.push(format!("the data directory '{}:…' is a Windows path, and lies in the working directory here; give a path that starts with /", char::from(*drive)));
+    }
     if container::is_kafkas(&data_dir) {
         return Err(Failure::Failed(format!(
             "{} is a data directory of Apache Kafka, and nothing in it was changed; choose another with --data-dir, and copy the topics from the running Kafka with `mini-broker mirror`",
