@@ -38,6 +38,10 @@ tests:
         values: 0+100x120
       - series: mini_broker_fsync_duration_seconds_bucket{job="mini-broker", instance="a", le="+Inf"}
         values: 0+100x120
+      - series: mini_broker_queue_lost_total{job="mini-broker", instance="a"}
+        values: 3x120
+      - series: mini_broker_queue_discarded_total{job="mini-broker", instance="a"}
+        values: 3x120
     promql_expr_test:
       - expr: count(ALERTS)
         eval_time: 2h
@@ -83,6 +87,10 @@ tests:
         values: 0+100x180
       - series: mini_broker_fsync_duration_seconds_bucket{job="mini-broker", instance="a", le="+Inf"}
         values: 0+100x180
+      - series: mini_broker_queue_lost_total{job="mini-broker", instance="a"}
+        values: 0+1x180
+      - series: mini_broker_queue_discarded_total{job="mini-broker", instance="a"}
+        values: 0+1x180
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 3h
@@ -112,6 +120,10 @@ tests:
           - labels: '{alertname="MiniBrokerNotCompacted"}'
             value: 1
           - labels: '{alertname="MiniBrokerNotReady"}'
+            value: 1
+          - labels: '{alertname="MiniBrokerQueueDiscardsJobs"}'
+            value: 1
+          - labels: '{alertname="MiniBrokerQueueLosesJobs"}'
             value: 1
           - labels: '{alertname="MiniBrokerReadOnly"}'
             value: 1

@@ -90,6 +90,22 @@ groups:
           summary: "{{ $value }} committed offsets of {{ $labels.instance }} have no series"
           description: "The alerts on groups miss them. Scrape as a user from `mini-broker users add NAME --monitor`; above 10,000 offsets, delete unused groups."
 
+      - alert: MiniBrokerQueueLosesJobs
+        expr: increase(mini_broker_queue_lost_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Jobs on {{ $labels.instance }} were deleted or damaged before a worker finished them"
+          description: "The broker's log names the records. Add workers, or raise the topic's retention."
+
+      - alert: MiniBrokerQueueDiscardsJobs
+        expr: increase(mini_broker_queue_discarded_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A queue on {{ $labels.instance }} discards failed jobs"
+          description: "The broker's log names the records. Give the queue a dead-letter topic."
+
       - alert: MiniBrokerSlowSync
         expr: histogram_quantile(0.99, rate(mini_broker_fsync_duration_seconds_bucket[5m])) > 0.25
         for: 10m
