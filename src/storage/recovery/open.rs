@@ -189,7 +189,8 @@ impl<F: Fs> Log<F> {
             end = durable;
         }
         // A mark may name the end of the segment before, which retention or compaction may have taken.
-        if self.floor_base(end.offset) == end.offset {
+        // A segment after the written end does not count: a failed rollback may have removed its files.
+        if self.floor_base(end.offset) == end.offset && end.offset <= written.base {
             (end.base, end.position) = (end.offset, 0);
         }
         end

@@ -357,3 +357,36 @@ fn a_record_that_a_failed_sync_refused_has_left_the_files_before_the_response() 
         });
     }
 }
+
+#[test]
+fn a_log_reopens_after_a_failed_rollback_has_removed_its_active_segment() {
+    for policy in [FsyncPolicy::Never, FsyncPolicy::Always] {
+        for skip in 0..16 {
+            let sim = Sim::new(0);
+            sim.settings.borrow_mut().fsync = policy;
+            run(&sim, async move |sim| {
+                let mut client = sim.connect("script").await;
+                client
+                    .must("CREATE a record.version=2 segment.bytes=150")
+                    .await;
+                let value = "x".repeat(80);
+                client.must(&format!("PUT a {value}")).await;
+                // The batch begins with a roll. Its write fails, and then the sync of its rollback.
+                fail_next_sync(&sim, FaultKind::NoSpace, skip);
+                fail_next_sync(&sim, FaultKind::NoSpaceAtSync, 0);
+                let record = [
+                    &(-1_i32).to_be_bytes(),
+                    &80_i32.to_be_bytes(),
+                    value.as_bytes(),
+                ]
+                .concat();
+                client.send(&[b"BATCH a 2 176\n", &record[..], &record[..], b"\n"].concat());
+                let next = if client.read_ok().await.is_ok() { 3 } else { 1 };
+                sim.disk.borrow_mut().bursts.clear();
+                sim.sleep(3000).await;
+                let put = client.command("PUT a last").await.unwrap();
+                assert_eq!(put[1], next, "{policy} {skip}");
+            });
+        }
+    }
+}
