@@ -36,10 +36,10 @@ pub(super) fn read(bytes: &[u8], pool: &DescriptorPool) -> Result<FileDescriptor
 fn inner_scopes(file: &FileDescriptorProto, pool: &DescriptorPool) -> BTreeSet<String> {
     let messages = file.message_type.iter().map(DescriptorProto::name);
     let enums = file.enum_type.iter().map(EnumDescriptorProto::name);
-    let own = messages
-        .chain(enums)
-        .chain(file.package().split('.').skip(1));
-    let mut names: BTreeSet<_> = own.map(str::to_owned).collect();
+    let mut names: BTreeSet<_> = messages.chain(enums).map(str::to_owned).collect();
+    names.extend(file.package().split('.').skip(1).map(str::to_owned));
+    names.extend(file.service.iter().map(|of| of.name().to_owned()));
+    names.extend(pool.services().map(|of| of.name().to_owned()));
     names.extend(pool.all_messages().map(|message| message.name().to_owned()));
     names.extend(pool.all_enums().map(|of| of.name().to_owned()));
     names

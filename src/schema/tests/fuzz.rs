@@ -140,6 +140,14 @@ fn a_schema_that_normalizes_to_nothing_is_refused() {
     assert!(Schema::parse(Language::Protobuf, r#"syntax = "proto2";"#, &[]).is_err());
 }
 
+#[test]
+fn a_service_with_the_name_of_its_package_hides_no_option() {
+    let text = r#"syntax = "proto3"; package shop; import "google/protobuf/descriptor.proto";
+        extend google.protobuf.FieldOptions { int32 rule = 50000; }
+        message Order { int32 id = 1 [(rule) = 1]; } service shop {}"#;
+    assert!(schema_target(Language::Protobuf)(text));
+}
+
 fn fuzz_text(language: Language, files: &[&str]) {
     let mut target = schema_target(language);
     fuzz(&corpus(language, files), |input| {
