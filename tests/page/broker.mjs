@@ -7,6 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 
+import { eventually } from './timing.mjs';
+
 export class Broker {
   static async start() {
     const broker = new Broker();
@@ -17,11 +19,13 @@ export class Broker {
 
   /** Starts the program, and waits until it is ready. */
   async run(address, flags = []) {
-    this.process = spawn(process.env.PROGRAM, ['--listen', address, '--data-dir', join(this.directory, 'data'), ...flags], { stdio: ['ignore', 'pipe', 'ignore'] });
-    this.ended = new Promise((resolve) => this.process.once('exit', resolve));
+    this.process = spawn(process.env.PROGRAM, ['--listen', address, '--data-dir', join(this.directory, 'data'), ...flags], { stdio: ['ignore', 'pipe', 'pipe'] });
+    let log = '';
+    this.process.stderr.on('data', (bytes) => { log += bytes; });
+    this.ended = new Promise((resolve) => this.process.once('close', resolve));
     const lines = createInterface({ input: this.process.stdout });
     const ready = new Promise((resolve) => lines.once('line', resolve));
-    const line = await Promise.race([ready, this.ended.then((code) => { throw new Error(`the broker ended with ${code}`); })]);
+    const line = await Promise.race([ready, this.ended.then((code) => { throw new Error(`the broker ended with ${code}: ${log}`); })]);
     [, this.port] = / ready on 127\.0\.0\.1:(\d+),/.exec(line);
   }
 
@@ -30,9 +34,13 @@ export class Broker {
     await this.ended;
   }
 
-  /** The same directory and the same port again. */
-  restart(...flags) {
-    return this.run(`127.0.0.1:${this.port}`, flags);
+  /** The same directory and the same port again. Another socket may hold the port for a while. */
+  async restart() {
+    const failure = await eventually(() => this.run(`127.0.0.1:${this.port}`).catch((error) => {
+      if (error.message.includes('in use')) throw error;
+      return error;
+    }));
+    if (failure) throw failure;
   }
 
   /** Runs a line in bash, in which `mini-broker` is the program under test. */

@@ -1,4 +1,5 @@
 // The page as a person uses it, in Chromium, with a real broker behind it.
+// Change the address through `open`, `follow` or `navigate`: after a bare click, locators can still match the previous view.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -10,6 +11,7 @@ import { connect } from 'node:net';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
 
 import { Broker } from './broker.mjs';
+import { PATIENCE, addDelays, eventually, trackRouter } from './timing.mjs';
 
 const { chromium } = createRequire(`${process.env.TOOLS}/`)('playwright-core');
 
@@ -19,6 +21,7 @@ let browser;
 let broker;
 let page;
 let complaints;
+let forgiven;
 
 before(async () => {
   browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox'] });
@@ -28,8 +31,11 @@ after(() => browser.close());
 beforeEach(async () => {
   broker = await Broker.start();
   complaints = [];
+  forgiven = [];
   page = await browser.newPage();
-  page.setDefaultTimeout(30000);
+  page.setDefaultTimeout(PATIENCE);
+  if (process.env.PAGE_DELAY_MS) await page.addInitScript(addDelays, Number(process.env.PAGE_DELAY_MS));
+  await page.addInitScript(trackRouter);
   page.on('pageerror', (error) => complaints.push(error.stack));
   // Violations of the content policy are console errors too.
   page.on('console', (message) => message.type() === 'error' && complaints.push(message.text()));
@@ -40,16 +46,25 @@ afterEach(async () => {
   await page.close();
   await broker.end();
   assert.equal(owned, undefined, 'text of a user ran as a script');
-  assert.deepEqual(complaints, []);
+  assert.deepEqual(complaints.filter((text) => !forgiven.some((pattern) => pattern.test(text))), []);
 });
 
-const open = (hash = '#/') => page.goto(`http://127.0.0.1:${broker.port}/${hash}`);
+/** Runs an action that changes the address, and waits for the router. The new view may still be loading its data. */
+async function navigate(action) {
+  const previous = await page.evaluate(() => location.href);
+  await action();
+  await page.waitForFunction((old) => location.href !== old && window.routed === location.href, previous);
+}
+
+const open = (hash = '#/') => navigate(() => page.goto(`http://127.0.0.1:${broker.port}/${hash}`));
+const follow = (target) => navigate(() => target.click());
+const isLongPoll = (request) => request.url().includes('wait=');
 const hide = (hidden) => page.evaluate((value) => {
   Object.defineProperty(document, 'hidden', { value, configurable: true });
   document.dispatchEvent(new Event('visibilitychange'));
 }, hidden);
 /** The browser itself reports each request that found nobody. */
-const forgiveOutage = () => { complaints = complaints.filter((text) => !text.startsWith('Failed to load resource: net::ERR_')); };
+const forgiveOutage = () => forgiven.push(/^Failed to load resource: net::ERR_/);
 const numbered = (topic, from, to) => Array.from({ length: to - from }, (_, i) => `PUT ${topic}:key-${from + i} value number ${from + i}`);
 
 test('an empty broker says what to type, and that works', async () => {
@@ -64,24 +79,24 @@ test('a lookup is drawn, and the address holds it', async () => {
   await broker.say('CREATE orders segment.bytes=20000', ...numbered('orders', 0, 1000));
   await open('#/topic/orders/0');
   await page.getByLabel('Offset or time').fill('700');
-  await page.getByRole('button', { name: 'Find' }).click();
+  await follow(page.getByRole('button', { name: 'Find' }));
   const steps = page.getByRole('list', { name: 'Steps of the lookup' });
   await steps.getByText('Offset 700,').waitFor();
   assert.equal(new URL(page.url()).hash, '#/topic/orders/0?offset=700');
   // The drawing has one dot for each probe, and the words are those of EXPLAIN.
   const [, row, rows, probes] = /entry (\d+) of (\d+):.* found in (\d+) probe/.exec(await broker.say('EXPLAIN orders 700'));
   await page.getByText(`Entry ${row} of ${rows}, found in ${probes} probe`).waitFor();
-  assert.equal(await page.locator('.drawing circle').count(), Number(probes));
+  await eventually(async () => assert.equal(await page.locator('.drawing circle').count(), Number(probes)));
   await page.getByText('value number 700').waitFor();
 
   // A click in the first segment looks up one of its offsets.
-  await page.locator('.drawing').click({ position: { x: 5, y: 40 } });
-  await page.getByText('0 is the highest base offset').waitFor();
-  await page.getByLabel('Offset in the partition').press('Home');
+  await navigate(() => page.locator('.drawing').click({ position: { x: 5, y: 40 } }));
+  await steps.getByText(/^Segment\s*0 is the highest base offset/).waitFor();
+  await navigate(() => page.getByLabel('Offset in the partition').press('Home'));
   await page.getByText('value number 0').waitFor();
 
   await page.getByLabel('Offset or time').fill('-1h');
-  await page.getByRole('button', { name: 'Find' }).click();
+  await follow(page.getByRole('button', { name: 'Find' }));
   await steps.getByText(/is offset 0, by entry 1 of \d+ in the time index/).waitFor();
 });
 
@@ -111,7 +126,7 @@ test('what is too long to be shown says so, and comes whole as a file', async ()
 test('a tail shows records as they come, and keeps a bounded number', async () => {
   await broker.say(...numbered('orders', 0, 10));
   await open('#/topic/orders/records');
-  await page.getByRole('button', { name: 'Follow' }).click();
+  await follow(page.getByRole('button', { name: 'Follow' }));
   await page.getByText('value number 9').waitFor();
   for (let from = 10; from < 4010; from += 500) await broker.say(...numbered('orders', from, from + 500));
   await page.getByText('value number 4009').waitFor();
@@ -126,12 +141,12 @@ test('a search covers everything, and can be stopped', async () => {
   await broker.produce('orders', 'k', 'in a header', [['trace', 'needle']]);
   await open('#/topic/orders/records');
   await page.getByLabel('Search').fill('needle');
-  await page.getByLabel('Search').press('Enter');
+  await navigate(() => page.getByLabel('Search').press('Enter'));
   await page.getByText('3 found in 3,003 records').waitFor();
   await page.getByRole('button', { name: '0 / 3002' }).click();
   await page.getByRole('article').getByText('trace').waitFor();
 
-  await page.getByRole('button', { name: 'Follow' }).click();
+  await follow(page.getByRole('button', { name: 'Follow' }));
   await page.getByText('Following: 3 found').waitFor();
   await page.getByRole('button', { name: 'Stop' }).click();
   await page.getByRole('button', { name: 'Continue' }).waitFor();
@@ -147,7 +162,7 @@ test('hostile text is text', async () => {
   assert.equal(await record.getByText(EVIL).count(), 4);
   await record.getByText('U+202E').waitFor();
   await open('#/groups');
-  await page.getByRole('link', { name: group }).click();
+  await follow(page.getByRole('link', { name: group }));
   await page.getByRole('heading', { name: group }).waitFor();
   await page.getByText('Delete the group').click();
   const command = await page.locator('.command code').last().textContent();
@@ -159,14 +174,15 @@ test('a group has any bytes as its name', async () => {
   await open('#/topic/orders');
   await page.getByRole('link', { name: 'b\\xFF\\xFE' }).waitFor();
   await open('#/groups');
-  await page.getByRole('link', { name: 'b\\xFF\\xFE' }).click();
+  await follow(page.getByRole('link', { name: 'b\\xFF\\xFE' }));
   await page.getByRole('heading', { name: 'b\\xFF\\xFE' }).waitFor();
   await page.getByText('orders / 0').waitFor();
   await page.getByText('Delete the group').click();
   const command = await page.locator('.command code').last().textContent();
   const lines = execFileSync('bash', ['-c', command.replace(/ \| nc 127\.0\.0\.1 \d+$/, '')]);
-  await broker.say(lines.subarray(0, lines.indexOf('\n')));
+  // The view of a deleted group would poll it and get a 404.
   await open('#/groups');
+  await broker.say(lines.subarray(0, lines.indexOf('\n')));
   await page.getByText('No consumer group yet').waitFor();
 });
 
@@ -177,7 +193,7 @@ test('groups whose names are special in a path open', async () => {
   await connect(broker.port, '127.0.0.1').end(commit.join(''), 'hex').toArray();
   for (const name of ['(empty name)', '.', '..']) {
     await open('#/groups');
-    await page.getByRole('link', { name, exact: true }).click();
+    await follow(page.getByRole('link', { name, exact: true }));
     await page.getByRole('heading', { name, exact: true }).waitFor();
     await page.getByText('orders / 0').waitFor();
   }
@@ -188,12 +204,12 @@ test('groups whose names are special in a path open', async () => {
 test('a group says why it is behind, and what to do', async () => {
   await broker.say('PUT orders x', 'COMMIT billing orders 0');
   await open('#/groups');
-  await page.locator('.row', { hasText: 'no members' }).getByRole('link', { name: 'billing' }).click();
+  await follow(page.locator('.row', { hasText: 'no members' }).getByRole('link', { name: 'billing' }));
   const diagnosis = page.getByRole('region', { name: 'Diagnosis' });
   await diagnosis.getByText('orders/0: 1 record waits').waitFor();
   const command = await diagnosis.locator('.command code').textContent();
-  execFileSync('bash', ['-c', command.replace('mini-broker', '"$PROGRAM"')]);
   await open('#/groups');
+  execFileSync('bash', ['-c', command.replace('mini-broker', '"$PROGRAM"')]);
   await page.getByText('No consumer group yet').waitFor();
 });
 
@@ -201,7 +217,7 @@ test('a queue shows its records by state', async () => {
   const [receipt] = /^\w{16}/m.exec(await broker.say(...numbered('jobs', 0, 7), 'TAKE workers jobs max=3 lock=3600000'));
   await broker.say(`RELEASE ${receipt} delay=3600000`);
   await open('#/groups');
-  await page.locator('.row', { hasText: 'share' }).getByRole('link', { name: 'workers' }).click();
+  await follow(page.locator('.row', { hasText: 'share' }).getByRole('link', { name: 'workers' }));
   const row = page.getByRole('table', { name: 'Partitions of the queue' }).locator('.row', { hasText: 'jobs / 0' });
   await row.waitFor();
   assert.deepEqual(await row.getByRole('cell').allTextContents(), ['jobs / 0', '4', '2', '1', '0']);
@@ -209,7 +225,7 @@ test('a queue shows its records by state', async () => {
 
 async function allowWrites() {
   await broker.kill();
-  await broker.restart('--http-writes');
+  await broker.run('127.0.0.1:0', ['--http-writes']);
 }
 
 /** Opens a form and fills in its fields. Returns the form with its command. */
@@ -234,7 +250,7 @@ async function decide(button, ...texts) {
 
 const reported = (text) => page.locator('.toast').getByText(text).waitFor();
 /** The browser itself reports each request that is refused. */
-const forgiveRefusals = () => { complaints = complaints.filter((text) => !/^Failed to load resource: .* 4\d\d /.test(text)); };
+const forgiveRefusals = () => forgiven.push(/^Failed to load resource: .* 4\d\d /);
 
 test('without the flag, forms offer only commands, and those do what the form says', async () => {
   const text = `it's $(touch pwned) \`id\` "quoted" \\n\n\u202e${EVIL}`;
@@ -251,7 +267,9 @@ test('without the flag, forms offer only commands, and those do what the form sa
   assert.equal(await run('Reset offsets', { 'Reset to': 'latest' }), 'orders\t0\t1\t3\n');
   assert.equal(await run('Reset offsets', { 'Reset to': '2001-02-03 04:05' }), 'orders\t0\t3\t0\n');
   assert.equal(await run('Reset offsets', { 'Reset to': '-2' }), 'orders\t0\t0\t3\norders\t0\t3\t1\n');
-  broker.bash(await page.locator('.diagnosis .command code').textContent());
+  const command = await page.locator('.diagnosis .command code', { hasText: 'delete' }).textContent();
+  await open('#/groups');
+  broker.bash(command);
   await assert.rejects(broker.say("COMMITTED -it's orders"), /UNKNOWN_GROUP/);
   assert.equal(broker.bash('ls'), 'data\n');
 });
@@ -261,7 +279,7 @@ test('a topic is created, written, changed and deleted, and nothing happens with
   await open();
   await submit('Create a topic', { Name: 'no spaces' });
   await page.locator('.change .notice').getByText('no spaces').waitFor();
-  await submit('Create a topic', { Name: 'orders', Partitions: '2' });
+  await navigate(() => submit('Create a topic', { Name: 'orders', Partitions: '2' }));
   await page.getByRole('heading', { name: 'orders' }).waitFor();
   await submit('Change a setting', { Setting: 'retention.ms', 'New value': '3600000' });
   await decide('Change', 'and becomes 3600000', 'may then delete records');
@@ -282,7 +300,7 @@ test('a topic is created, written, changed and deleted, and nothing happens with
   await decide('Cancel', 'deletes 2 records', 'billing');
   await broker.say('DESCRIBE orders');
   await submit('Delete the topic');
-  await decide('Delete');
+  await navigate(() => decide('Delete'));
   await reported('Deleted orders');
   assert.doesNotMatch(await broker.say('TOPICS'), /orders/);
   forgiveRefusals();
@@ -301,8 +319,9 @@ test("another site's page can neither cause a change nor frame this one", async 
   }, `${home}/api/topics/orders`);
   site.close().closeAllConnections();
   assert.match(await broker.say('READ orders 0'), /^OK 0 /);
-  assert.ok(complaints.some((text) => text.includes('frame-ancestors')), complaints.join());
-  complaints = [];
+  await eventually(() => assert.match(complaints.join(), /frame-ancestors/));
+  // Every error here belongs to the other site.
+  forgiven.push(/^/);
 });
 
 test('a skip shows the record, and a reset shows each move and warns of members', async () => {
@@ -354,9 +373,9 @@ test('a transaction is aborted from its row', async () => {
   const worker = connect(broker.port, '127.0.0.1').resume();
   worker.write('TXN BEGIN id=<b>a/b&c timeout=max\nPUT orders pending\n');
   await open('#/transactions');
-  await page.getByRole('link', { name: '<b>a/b&c' }).click();
+  await follow(page.getByRole('row', { name: 'orders/0' }).getByRole('link', { name: '<b>a/b&c' }));
   await submit('Abort a transaction');
-  await decide('Abort', 'Its partitions: orders/0');
+  await navigate(() => decide('Abort', 'Its partitions: orders/0'));
   await page.getByText('No transaction is open').waitFor();
   worker.destroy();
 });
@@ -421,9 +440,9 @@ test('the page outlives its broker', async () => {
 
 test('a tail shows the records that replace lost ones', async () => {
   await broker.say(...numbered('orders', 0, 5));
-  await open('#/topic/orders/records?follow=1');
+  await Promise.all([page.waitForRequest(isLongPoll), open('#/topic/orders/records?follow=1')]);
   await page.getByText('value number 4').waitFor();
-  // The log must grow past the cursor before the page asks again.
+  // The log must grow past the cursor before the page asks again. Hiding cancels only a long poll.
   await hide(true);
   await broker.kill();
   await rm(`${broker.directory}/data`, { recursive: true });
@@ -440,7 +459,7 @@ test('what is asked for during an outage comes after it', async () => {
     await open('#/topic/orders/records');
     await page.getByText('value number 4').waitFor();
     await broker.kill();
-    await page.getByRole('button', { name: button }).click();
+    await follow(page.getByRole('button', { name: button }));
     await page.getByText('value number 4').waitFor({ state: 'hidden' });
     await page.getByText('Not connected').waitFor();
     await broker.restart();
@@ -451,7 +470,7 @@ test('what is asked for during an outage comes after it', async () => {
   await page.getByText('value number 1').waitFor();
   await broker.kill();
   await page.getByLabel('Offset or time').fill('3');
-  await page.getByRole('button', { name: 'Find' }).click();
+  await follow(page.getByRole('button', { name: 'Find' }));
   await page.getByText('Not connected').waitFor();
   await broker.restart();
   await page.getByText('value number 3').waitFor();
@@ -461,11 +480,10 @@ test('what is asked for during an outage comes after it', async () => {
 
 test('a tail that nobody sees keeps no connection', async () => {
   await broker.say(...numbered('orders', 0, 5));
-  const waits = (request) => request.url().includes('wait=');
-  const begun = page.waitForRequest(waits);
+  const begun = page.waitForRequest(isLongPoll);
   await open('#/topic/orders/records?follow=1');
   await begun;
-  const ended = page.waitForEvent('requestfailed', waits);
+  const ended = page.waitForEvent('requestfailed', isLongPoll);
   await hide(true);
   await ended;
   await broker.say('PUT orders while nobody looked');
@@ -495,10 +513,17 @@ test('a page that nobody sees asks nothing', async () => {
   await hide(true);
   // Polls that had begun end within their pause.
   await page.clock.runFor(5000);
-  let requests = 0;
-  page.on('request', () => { requests += 1; });
+  // Counted in the page: Playwright can report an earlier request late.
+  await page.evaluate(() => {
+    const { fetch } = window;
+    window.requests = 0;
+    window.fetch = (...request) => {
+      window.requests += 1;
+      return fetch(...request);
+    };
+  });
   await page.clock.runFor(3600e3);
-  assert.equal(requests, 0);
+  assert.equal(await page.evaluate(() => window.requests), 0);
   await broker.say('CREATE orders');
   await hide(false);
   await page.getByRole('link', { name: 'orders' }).waitFor();
@@ -519,11 +544,23 @@ test('a thousand topics take a few dozen rows', async () => {
 test('every view fits a narrow screen, in both themes', async () => {
   await broker.say('CREATE orders partitions=2', ...numbered('orders', 0, 50), 'COMMIT billing orders/0 0', 'TAKE workers orders');
   await page.setViewportSize({ width: 360, height: 640 });
+  // What each view renders last.
+  const row = page.locator('main .row:not(.head)').first();
+  const views = {
+    '#/': page.getByText('up for'),
+    '#/topic/orders': row,
+    '#/topic/orders/0?offset=1': page.getByRole('article'),
+    '#/topic/orders/records': page.getByText('50 records, newest first'),
+    '#/groups': row,
+    '#/group/billing': row,
+    '#/group/workers': page.getByText('This queue has no dead-letter topic'),
+    '#/clients': row,
+  };
   for (const colorScheme of ['light', 'dark']) {
     await page.emulateMedia({ colorScheme });
-    for (const hash of ['#/', '#/topic/orders', '#/topic/orders/0?offset=1', '#/topic/orders/records', '#/groups', '#/group/billing', '#/group/workers', '#/clients']) {
+    for (const [hash, last] of Object.entries(views)) {
       await open(hash);
-      await page.locator('main .row:not(.head), main .drawing').first().waitFor();
+      await last.waitFor();
       await page.locator('details').evaluateAll((forms) => forms.forEach((form) => { form.open = true; }));
       assert.ok(await page.evaluate(() => document.scrollingElement.scrollWidth <= innerWidth), `${hash} is too wide`);
     }
@@ -577,8 +614,7 @@ test('a lookup counts batches as batches', async () => {
 
 /** Registers two versions of `orders-value`, with the ids 1 and 2. */
 async function registerOrders() {
-  await broker.kill();
-  await broker.restart('--http-writes');
+  await allowWrites();
   const fields = [{ name: 'n', type: 'long' }, { name: 'note', type: 'string', default: EVIL }];
   for (const count of [1, 2]) {
     const schema = JSON.stringify({ type: 'record', name: 'Order', fields: fields.slice(0, count) });
@@ -600,12 +636,12 @@ test('records are decoded, and link to the versions of their subject', async () 
   await record.getByText('00 00 00 00 01 ff').waitFor();
   await page.getByRole('button', { name: '0 / 0' }).click();
   await record.getByText('9007199254740993').waitFor();
-  await record.getByRole('link', { name: 'orders-value, version 2' }).click();
+  await follow(record.getByRole('link', { name: 'orders-value, version 2' }));
   await page.getByText('"note"').waitFor();
-  await page.getByRole('link', { name: '1', exact: true }).click();
-  await page.getByText('"note"').waitFor({ state: 'detached' });
+  await follow(page.getByRole('link', { name: '1', exact: true }));
   await page.getByText('BACKWARD').waitFor();
-  await page.getByRole('link', { name: 'Schemas' }).click();
+  assert.equal(await page.getByText('"note"').count(), 0);
+  await follow(page.getByRole('link', { name: 'Schemas' }));
   await page.getByRole('row', { name: 'orders-value 2 2 AVRO' }).waitFor();
 });
 
@@ -635,7 +671,7 @@ test('open transactions are listed, and uncommitted records are marked on reques
   await open('#/topic/orders/records');
   await page.getByText('1 record, newest first').waitFor();
   await page.getByLabel('Show').selectOption('uncommitted');
-  await page.getByRole('button', { name: 'Read' }).click();
+  await follow(page.getByRole('button', { name: 'Read' }));
   for (const name of ['aborted gone', 'open pending']) await page.getByRole('cell', { name }).waitFor();
   worker.destroy();
 });
