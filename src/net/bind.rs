@@ -5,13 +5,15 @@
 
 use std::fs;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{Shutdown, SocketAddr, ToSocketAddrs};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::rc::Rc;
 
 use mio::event::Source;
 use mio::net::{TcpListener, UnixListener, UnixStream};
+use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use socket2::{Domain, SockRef, Socket as RawSocket, Type};
 
@@ -57,21 +59,27 @@ pub fn bind_all(listen: &[Address]) -> Result<Vec<Bound>, String> {
 }
 
 fn bind_beside(listen: &Address, all: &[Address]) -> Result<Bound, String> {
-    let bound = match listen {
-        Address::Tcp(name) => bind_tcp(name, all)?,
-        Address::Unix(path) => bind_unix(path)?,
-    };
-    let socket = match &bound.0 {
-        Kind::Tcp(listener, _) => SockRef::from(listener),
-        Kind::Unix(listener, _) => SockRef::from(listener),
-    };
-    if let Err(e) = socket.listen(WAITING_MAX) {
-        log::warn!("cannot raise the listen backlog: {e}");
+    match listen {
+        Address::Tcp(name) => bind_tcp(name, all),
+        Address::Unix(path) => bind_unix(path),
     }
-    Ok(bound)
+}
+
+impl Drop for Bound {
+    /// Closing alone does not free the port while a child process that is starting has a copy of the descriptor.
+    fn drop(&mut self) {
+        _ = self.socket().shutdown(Shutdown::Read);
+    }
 }
 
 impl Bound {
+    fn socket(&self) -> SockRef<'_> {
+        match &self.0 {
+            Kind::Tcp(listener, _) => SockRef::from(listener),
+            Kind::Unix(listener, _) => SockRef::from(listener),
+        }
+    }
+
     /// Where it listens: with the real port, and a path as it was given.
     #[must_use]
     pub fn address(&self) -> Address {
@@ -100,11 +108,7 @@ impl Bound {
 
     /// Asks for the event that somebody waits.
     pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
-        let source: &mut dyn Source = match &mut self.0 {
-            Kind::Tcp(listener, _) => listener,
-            Kind::Unix(listener, _) => listener,
-        };
-        source.register(registry, token, Interest::READABLE)
+        SourceFd(&self.socket().as_raw_fd()).register(registry, token, Interest::READABLE)
     }
 }
 
@@ -114,12 +118,7 @@ fn bind_tcp(name: &str, all: &[Address]) -> Result<Bound, String> {
         .map_err(|e| format!("--listen {name} is not an address: {e}; use <host>:<port>"))?;
     let mut failure = format!("--listen {name}: the name has no address");
     for address in addresses {
-        let listener = if leaves_ipv4(address, all) {
-            listen_on_ipv6(address)
-        } else {
-            TcpListener::bind(address)
-        };
-        let bound = listener
+        let bound = listen_on(address, leaves_ipv4(address, all))
             .and_then(|listener| listener.local_addr().map(|real| Kind::Tcp(listener, real)));
         match bound {
             Ok(kind) => return Ok(Bound(kind)),
@@ -142,9 +141,11 @@ fn leaves_ipv4(address: SocketAddr, all: &[Address]) -> bool {
         })
 }
 
-fn listen_on_ipv6(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = RawSocket::new(Domain::IPV6, Type::STREAM, None)?;
-    socket.set_only_v6(true)?;
+fn listen_on(address: SocketAddr, is_only_v6: bool) -> io::Result<TcpListener> {
+    let socket = RawSocket::new(Domain::for_address(address), Type::STREAM, None)?;
+    if is_only_v6 {
+        socket.set_only_v6(true)?;
+    }
     // As std does: a restart must not wait for connections of the last broker.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -247,5 +248,20 @@ impl Drop for SocketFile {
         {
             log::warn!("{} could not be removed: {e}", self.path.display());
         }
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "only Linux shuts a listener down")]
+    fn a_port_is_freed_although_a_copy_of_its_descriptor_is_open() {
+        let bound = bind(&"127.0.0.1:0".parse().unwrap()).unwrap();
+        let (address, _copy) = (bound.address(), bound.socket().try_clone().unwrap());
+        drop(bound);
+        assert_eq!(bind(&address).unwrap().address(), address);
     }
 }

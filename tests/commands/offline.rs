@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::Instant;
 
 use mini_broker::client::{Consumer, Message, OffsetSpec, Producer};
 use mini_broker::testing::Broker;
@@ -26,16 +25,7 @@ fn toggle(broker: Broker, dir: &Path) -> Broker {
             fs::create_dir(log).unwrap();
         }
     }
-    // A process that another test is starting shares the old listener until it runs its program.
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match Broker::builder().directory(dir).start_on(&address) {
-            Err(error) if error.contains("in use") && Instant::now() < deadline => {
-                std::thread::yield_now();
-            }
-            started => return started.unwrap(),
-        }
-    }
+    Broker::builder().directory(dir).start_on(&address).unwrap()
 }
 
 /// t/0 has the record `a` and is offline; t/1 has `b`.
