@@ -238,6 +238,31 @@ fn the_store_names_no_coordinator() {
 }
 
 #[test]
+fn only_the_driver_counts_responses_and_applies_quotas() {
+    let calls = [
+        ".count_answers(",
+        ".quota_wait(",
+        ".charge(",
+        ".reauthorize(",
+    ];
+    let mut found = Vec::new();
+    for source in ["src/session", "src/net"]
+        .into_iter()
+        .flat_map(|dir| sources(dir, ".rs"))
+    {
+        if source.is_test() || source.path == "src/session/driver.rs" {
+            continue;
+        }
+        for (number, line) in source.code() {
+            if calls.iter().any(|call| line.contains(call)) {
+                found.push(format!("{}:{number}: {}", source.path, line.trim()));
+            }
+        }
+    }
+    assert_none("the driver's work is done elsewhere", &found);
+}
+
+#[test]
 fn only_the_edge_reads_a_clock() {
     let mut found = Vec::new();
     for source in sources("src", ".rs") {

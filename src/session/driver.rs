@@ -6,9 +6,11 @@
 //! Every step of a handler passes [`Session::step`], which alone applies the memory limit, charges work and quotas, and counts responses.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::api::Asked;
 use crate::auth::quota::Direction;
+use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::work;
@@ -85,6 +87,34 @@ impl<P: Protocol> Carried<P> {
     }
 }
 
+impl<F: Fs, P: Protocol> Context<'_, F, P> {
+    fn quota_wait(&mut self, direction: Direction) -> Duration {
+        self.caller.quota_wait(direction, self.client.quota_id())
+    }
+
+    fn charge(&mut self, direction: Direction, bytes: u64) -> Duration {
+        self.caller.charge(direction, self.client.quota_id(), bytes)
+    }
+
+    /// Charges the whole request before the end of the step, for a response that states the client's debt.
+    pub(super) fn debt_after(&mut self, bytes: u64) -> Duration {
+        let quota = self.profile.quota.take();
+        quota.map_or(Duration::ZERO, |direction| self.charge(direction, bytes))
+    }
+
+    fn poll_copy(&mut self, pending: Box<dyn Pending<F, P>>) -> Step<F, P> {
+        let quotas = [Direction::Consume, Direction::Produce];
+        if quotas.iter().any(|&it| !self.quota_wait(it).is_zero()) {
+            return Step::Continue(pending, Event::Unpause);
+        }
+        let step = pending.poll(self);
+        for (direction, bytes) in quotas.into_iter().zip(self.copied) {
+            self.charge(direction, bytes);
+        }
+        step
+    }
+}
+
 /// What the buffers allow the driver to do.
 #[derive(Debug, Default)]
 pub(super) struct Flow {
@@ -123,6 +153,13 @@ impl<F: Fs> Session<F> {
     /// After output was sent: decodes again from half the limit on.
     pub(crate) fn note_sent(&mut self) {
         self.flow.is_full &= self.outbox.len() > self.backlog_max() / 2;
+    }
+
+    /// Whether its stream must pause, for the peer or for its quota. The client may still acknowledge.
+    pub(crate) fn holds_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
+        let (is_streaming, is_behind) = (self.is_streaming(), self.is_stream_behind());
+        let mut caller = gate.caller(&mut self.identity);
+        is_streaming && (is_behind || !caller.quota_wait(Direction::Consume, "").is_zero())
     }
 
     /// Whether it is open, and has nothing to do but wait for the rest of a request.
@@ -208,7 +245,7 @@ impl<F: Fs> Session<F> {
             && decoded.size > SMALL_REQUEST_BYTES
             && self.memory.room().is_some();
         let carried = Carried::new(decoded.call, profile, decoded.size);
-        self.step(requests, carried, input, turn, |context| {
+        self.step(requests, carried, None, input, turn, |context| {
             if must_await_flush {
                 return Step::Retry(Event::Flush);
             }
@@ -216,9 +253,7 @@ impl<F: Fs> Session<F> {
                 return Step::Retry(Event::Memory);
             }
             if let Some(direction) = profile.quota {
-                let wait = context
-                    .caller
-                    .quota_wait(direction, context.client.quota_id());
+                let wait = context.quota_wait(direction);
                 if !wait.is_zero() {
                     context.profile.quota = None;
                     return P::throttle(&request, wait, context);
@@ -266,7 +301,7 @@ impl<F: Fs> Session<F> {
             return self.poll(requests, request, input, turn);
         }
         let is_behind = self.is_stream_behind();
-        self.step(requests, Carried::of_stream(), &[], turn, |context| {
+        self.step(requests, Carried::of_stream(), None, &[], turn, |context| {
             P::push(is_behind, context)
         })
     }
@@ -291,7 +326,7 @@ impl<F: Fs> Session<F> {
             Some(last) => (Some(last.pending), last.carried),
             None => (None, Carried::of_stream()),
         };
-        self.step(requests, carried, &[], turn, |context| {
+        self.step(requests, carried, None, &[], turn, |context| {
             context.profile.quota = None;
             match pending {
                 Some(pending) => pending.fail(error, context),
@@ -312,8 +347,13 @@ impl<F: Fs> Session<F> {
             self.set_response_room(None);
         }
         let input = if request.carried.size > 0 { input } else { &[] };
-        self.step(requests, request.carried, input, turn, |context| {
-            request.pending.poll(context)
+        let (pending, carried) = (request.pending, request.carried);
+        let repetition = self.memory.room().and_then(|_| pending.repetition());
+        self.step(requests, carried, repetition, input, turn, |context| {
+            if pending.copies_records() {
+                return context.poll_copy(pending);
+            }
+            pending.poll(context)
         })
     }
 
@@ -323,19 +363,20 @@ impl<F: Fs> Session<F> {
         &mut self,
         requests: &mut Requests<F, P>,
         mut carried: Carried<P>,
+        repetition: Option<Box<dyn Pending<F, P>>>,
         input: &[u8],
         turn: &mut Turn<'_, F>,
         handler: impl FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
     ) -> usize {
         self.outbox.adopt(&mut turn.shared.spare_buffers);
         let (start, backlog) = (self.outbox.tail_mut().len(), self.outbox.len());
+        let (now, unflushed_room) = (turn.gate.now(), self.unflushed_room());
+        let caller = turn.gate.caller(&mut self.identity);
         let mut context = Context {
-            unflushed_room: self.unflushed_room(),
-            now: turn.gate.now(),
-            caller: turn
-                .gate
-                .caller(&mut self.identity)
-                .with_memory(&self.memory),
+            unflushed_room,
+            copied: [0; 2],
+            now,
+            caller: caller.with_memory(&self.memory),
             client: &mut requests.client,
             shared: turn.shared,
             out: &mut self.outbox,
@@ -351,15 +392,16 @@ impl<F: Fs> Session<F> {
         let mut step = handler(&mut context);
         let written = context.out.tail_mut().len() - start;
         work::charge(written * WORK_PER_BYTE);
-        // Only a request that has just started can be taken back.
+        // Only a request that has just started, or has a repetition, can be taken back.
         let growth = std::mem::replace(&mut context.profile.growth, Growth::Bounded);
-        if growth == Growth::Contents
+        if (growth == Growth::Contents || repetition.is_some())
             && let Some(room) = self.memory.room()
             && (written as u64 > room
                 || matches!(&step, Step::Continue(pending, _) if pending.memory_bytes() > 0))
         {
             context.out.truncate(start);
-            step = Step::Retry(Event::Memory);
+            let repeated = repetition.map(|pending| Step::Continue(pending, Event::Memory));
+            step = repeated.unwrap_or(Step::Retry(Event::Memory));
         }
         let used = match &step {
             Step::Retry(_) => 0,
@@ -367,13 +409,10 @@ impl<F: Fs> Session<F> {
             _ => std::mem::take(&mut context.size),
         };
         let output = context.out.len() - backlog;
-        let metered = match context.profile.quota {
-            Some(Direction::Produce) => used as u64,
-            Some(Direction::Consume) => output,
-            None => 0,
-        };
-        if metered > 0 {
-            context.charge(metered);
+        match context.profile.quota {
+            Some(quota @ Direction::Produce) if used > 0 => _ = context.charge(quota, used as u64),
+            Some(quota @ Direction::Consume) if output > 0 => _ = context.charge(quota, output),
+            _ => {}
         }
         carried = Carried {
             call: context.call,

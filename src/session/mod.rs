@@ -21,7 +21,6 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::api::{ApiError, ConnectionId, Target};
-use crate::auth::quota::Direction;
 use crate::broker::{Gate, Identity, ResponseMemory};
 use crate::clock::Clock;
 use crate::fs::Fs;
@@ -198,17 +197,6 @@ impl<F: Fs> Session<F> {
 
     fn is_streaming(&self) -> bool {
         self.lines().is_some_and(Protocol::is_streaming)
-    }
-
-    /// Whether its stream must pause, for the peer or for its quota. The client may still acknowledge.
-    pub(crate) fn holds_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
-        if !self.is_streaming() || self.is_stream_behind() {
-            return self.is_streaming();
-        }
-        let wait = gate
-            .caller(&mut self.identity)
-            .quota_wait(Direction::Consume, "");
-        !wait.is_zero()
     }
 
     /// Whether so much is sent that a paused stream continues.

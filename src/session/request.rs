@@ -188,6 +188,16 @@ pub(super) trait Pending<F: Fs, P: Protocol> {
         0
     }
 
+    /// What takes its place if the response of the next poll does not fit into memory; see [`Growth::Contents`].
+    fn repetition(&self) -> Option<Box<dyn Pending<F, P>>> {
+        None
+    }
+
+    /// Whether the next poll copies records within the broker. It then waits for both quotas, and reports [`Context::copied`].
+    fn copies_records(&self) -> bool {
+        false
+    }
+
     /// Checks its permissions after a change of the policy. An error ends it through [`Self::fail`].
     fn reauthorize(&self, _: &mut Caller<'_, F>) -> Result<(), RequestError> {
         Ok(())
@@ -222,21 +232,13 @@ pub(super) struct Context<'a, F: Fs, P: Protocol> {
     pub(super) responses: u32,
     /// How many more responses may wait for a shared flush.
     pub(super) unflushed_room: u64,
+    /// The bytes that it read and wrote, if [`Pending::copies_records`].
+    pub(super) copied: [u64; 2],
     pub(super) call: P::Call,
     pub(super) profile: Profile,
 }
 
 impl<F: Fs, P: Protocol> Context<'_, F, P> {
-    /// Charges the request's quota, once, and returns the client's debt. The driver does it, unless the response must tell the debt.
-    pub(super) fn charge(&mut self, bytes: u64) -> Duration {
-        self.profile
-            .quota
-            .take()
-            .map_or(Duration::ZERO, |direction| {
-                self.caller.charge(direction, self.client.quota_id(), bytes)
-            })
-    }
-
     /// Calls `slice` now and in each turn, with a new work budget, until it breaks. It continues with the memory that the response needs.
     pub(super) fn in_slices(
         &mut self,

@@ -107,23 +107,21 @@ impl<F: Fs> Caller<'_, F> {
         self.own_state().resume_reader(reader, now)
     }
 
-    /// Whether a response of this size may be queued now. If not, the connection is woken when there is memory.
-    pub(crate) fn has_memory_for(&self, bytes: u64) -> bool {
-        self.reader().admits(bytes)
-    }
-
     /// See [`Broker::tail_position`].
     pub(crate) fn tail_position(&mut self) -> Option<(PartitionKey, u32, i64)> {
         let reader = self.reader();
         self.own_state().store.next_of_tail(reader)
     }
 
-    /// See [`Broker::skip_tail`].
-    pub(crate) fn skip_tail(&mut self, partition: u32, next_offset: i64, payload_bytes: u64) {
-        let connection = self.connection();
-        self.own_state()
-            .store
-            .skip_tail(connection, partition, next_offset, payload_bytes);
+    /// Advances a tail past the `lines` that were encoded for another one. Returns false if they exceed the limits of a read.
+    pub(crate) fn skip_tail(&mut self, number: u32, to: i64, payload: u64, lines: &[u8]) -> bool {
+        let (reader, bytes) = (self.reader(), lines.len() as u64);
+        let fits = reader.within_quota(bytes) == bytes && reader.admits(bytes);
+        if fits {
+            let store = &mut self.own_state().store;
+            store.skip_tail(reader.connection, number, to, payload);
+        }
+        fits
     }
 
     /// See [`Broker::commits_taken`].

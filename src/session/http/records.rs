@@ -99,17 +99,18 @@ pub(super) fn start<F: Fs>(
 /// A request that waits for records.
 impl<F: Fs> Pending<F, Client> for Asked {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        let unanswered = self.clone();
-        match self.answer(&mut context.caller).transpose() {
-            None => Step::Continue(self, Event::Wakeup),
-            Some(Ok(body)) if !context.caller.has_memory_for(body.len() as u64) => {
-                Step::Continue(unanswered, Event::Wakeup)
-            }
-            Some(body) => {
-                context.caller.stop();
-                context.respond(body)
-            }
-        }
+        let Some(body) = self.answer(&mut context.caller).transpose() else {
+            return Step::Continue(self, Event::Wakeup);
+        };
+        context.caller.stop();
+        context.respond(body)
+    }
+
+    /// It never waits for records, because the poll that responded has ended the wait.
+    fn repetition(&self) -> Option<Box<dyn Pending<F, Client>>> {
+        let mut repetition = Box::new(self.clone());
+        repetition.until = Duration::ZERO;
+        Some(repetition)
     }
 
     fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {

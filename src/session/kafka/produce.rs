@@ -119,7 +119,7 @@ impl Producing {
             return Step::Continue(self, Event::Flush);
         }
         self.stage = Stage::FlushingLast;
-        self.throttle_time_ms = throttle_time_ms(context.charge(context.frame().len() as u64));
+        self.throttle_time_ms = throttle_time_ms(context.debt_after(context.frame().len() as u64));
         Step::Continue(self, Event::SharedFlush)
     }
 

@@ -120,7 +120,8 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
         }
         context.caller.stop();
         if self.fetch.is_some() {
-            let debt = context.charge(self.partitions.values().map(PartitionResult::bytes).sum());
+            let debt =
+                context.debt_after(self.partitions.values().map(PartitionResult::bytes).sum());
             self.write_fetched(debt, context.call, context.out);
         } else {
             self.write_acknowledged(context.call, context.out);

@@ -104,15 +104,9 @@ pub(super) fn push<F: Fs>(is_behind: bool, context: &mut Context<'_, F>) -> Step
         Some(((key, offset, form), partition))
     });
     if let Some((bytes, end)) = place.and_then(|(key, _)| lines.encoded.get(&key))
-        && caller
-            .fetch_allowance("")
-            .is_none_or(|allowed| bytes.len() as u64 <= allowed)
+        && caller.skip_tail(end.partition, end.next_offset, end.payload_bytes, bytes)
     {
-        if !caller.has_memory_for(bytes.len() as u64) {
-            return Step::Retry(Event::Wakeup);
-        }
         out.push_shared(Rc::clone(bytes));
-        caller.skip_tail(end.partition, end.next_offset, end.payload_bytes);
         return Step::Retry(Event::NextTurn);
     }
     match (caller.resume(), place) {

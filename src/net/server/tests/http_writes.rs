@@ -64,3 +64,27 @@ fn a_change_is_acknowledged_only_if_it_is_stored() {
         assert!(refusals > 0, "{request}");
     }
 }
+
+#[test]
+fn a_replay_waits_for_both_quotas_and_is_charged_to_them() {
+    for quota in ["consumer_byte_rate", "producer_byte_rate"] {
+        let mut rig = Rig::new();
+        rig.server.shared.http.has_writes = true;
+        rig.lines("CREATE dead\nQUEUE q errors.deadletterqueue.topic.name=dead\n");
+        // No two of these fit into one part.
+        rig.lines(format!("PRODUCE t -1 900000\n{}\n", "x".repeat(900_000)).repeat(3));
+        for _ in 0..3 {
+            let jobs = rig.lines("TAKE q t\n");
+            rig.lines(format!("REJECT {}\n", &jobs["OK 1\n".len()..][..16]));
+            rig.pass_seconds(1);
+        }
+        rig.lines(format!("SECURITY quota default - {quota} 50000\n"));
+        let client = rig.connect(post("groups/q/replay", "{}"));
+        rig.pass_seconds(15);
+        assert_eq!(client.text(), "", "{quota}");
+        rig.pass_seconds(20);
+        assert!(client.text().contains(r#""records":3"#), "{quota}");
+        let empty = rig.lines(post("groups/q/replay", "{}"));
+        assert!(empty.contains(r#""end":true"#), "{quota}: {empty}");
+    }
+}

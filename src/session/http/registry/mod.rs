@@ -298,8 +298,6 @@ impl Listing {
 
 impl<F: Fs> Pending<F, Client> for Listing {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        // Each piece is charged, not only the first.
-        context.profile.quota = Some(Direction::Consume);
         let (budget, out) = (context.work, context.out.tail_mut());
         if !context.call.piece(out, |out| self.write(budget, out)) {
             return Step::Continue(self, Event::OutputDrained);

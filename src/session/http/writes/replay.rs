@@ -1,22 +1,20 @@
 //! Returning a queue's dead letters to their topics, in one transaction for each part that is read.
 
 use std::iter::empty;
-use std::ops::ControlFlow::{Break, Continue};
 
 use serde::Deserialize;
 
 use crate::api::replay::{DeadLetters, Letter, is_original_header};
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, OffsetSpec, Payload, Run, Stretch, quoted, word};
-use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::format::{header_block, headers};
 use crate::fs::Fs;
 use crate::record::{Record, TxnOutcome};
 use crate::session::http::fault::{Fault, object};
-use crate::session::http::{Context, Progress, Started};
-use crate::session::request::Event;
+use crate::session::http::{Client, Context, Started, Step};
+use crate::session::request::{Event, Pending};
 use crate::session::target;
 
 use super::topics::check_stored;
@@ -36,15 +34,6 @@ pub(super) struct Body {
     dry_run: bool,
 }
 
-enum Stage {
-    Reading,
-    /// The appends wait for the flush.
-    Written(Vec<Run>),
-    Stored,
-    /// The commit waits for the flush.
-    Committing,
-}
-
 struct Replay {
     letters: DeadLetters,
     topic: String,
@@ -55,7 +44,6 @@ struct Replay {
     position: i64,
     /// Offline partitions, deleted and damaged ranges, and untrusted letters.
     skipped: usize,
-    stage: Stage,
 }
 
 pub(super) fn start<F: Fs>(queue: &[u8], body: &Body, context: &mut Context<'_, F>) -> Started<F> {
@@ -78,54 +66,49 @@ pub(super) fn start<F: Fs>(queue: &[u8], body: &Body, context: &mut Context<'_, 
     for partition in (0..caller.find_partition_count(topic.as_bytes())?).rev() {
         if !offline.contains(&partition) {
             let end = caller.resolve(target(&topic, partition), OffsetSpec::Latest)?;
-            unread.push((partition, end));
+            let committed = caller.committed_offset(&letters.group, &topic, partition)?;
+            if committed.map_or(0, |committed| committed.offset) < end {
+                unread.push((partition, end));
+            }
         }
     }
-    let mut replay = Replay {
+    let replay = Replay {
         letters,
         topic,
         is_dry_run: body.dry_run,
         unread,
         position: 0,
         skipped: offline.len(),
-        stage: Stage::Reading,
     };
-    Ok(context.in_steps(move |context| {
-        let progress = replay.advance(&mut context.caller);
-        progress.inspect_err(|_| drop(context.caller.end_transaction(TxnOutcome::Abort)))
-    }))
+    Ok(Step::Continue(Box::new(replay), Event::NextTurn))
+}
+
+impl<F: Fs> Pending<F, Client> for Replay {
+    fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        or_abort(self.read(context), context)
+    }
+
+    fn copies_records(&self) -> bool {
+        self.letters.seen.len() < LETTERS_MAX
+            && matches!(self.unread.last(), Some(&(_, end)) if self.position < end)
+    }
+}
+
+/// An error aborts the transaction and ends the request.
+fn or_abort<F: Fs>(step: Started<F>, context: &mut Context<'_, F>) -> Step<F> {
+    step.unwrap_or_else(|fault| {
+        drop(context.caller.end_transaction(TxnOutcome::Abort));
+        context.respond(Err(fault))
+    })
 }
 
 impl Replay {
-    /// After a flush it only checks the result, because nothing may be appended in that phase of a turn.
-    fn advance<F: Fs>(&mut self, caller: &mut Caller<'_, F>) -> Progress<Vec<u8>> {
-        let group = &self.letters.group;
-        let (stage, event) = match &self.stage {
-            Stage::Reading => return self.read(caller),
-            Stage::Written(runs) => {
-                runs.iter().try_for_each(|run| check_stored(run, caller))?;
-                (Stage::Stored, Event::NextTurn)
-            }
-            Stage::Stored => {
-                caller.end_transaction(TxnOutcome::Commit)?;
-                (Stage::Committing, Event::Flush)
-            }
-            Stage::Committing if caller.is_txn_completing(group) => {
-                (Stage::Committing, Event::Flush)
-            }
-            Stage::Committing if caller.is_txn_settled(group) => (Stage::Reading, Event::NextTurn),
-            Stage::Committing => return Err(unknown_outcome()),
-        };
-        self.stage = stage;
-        Ok(Continue(event))
-    }
-
     /// Reads the next part, and writes its letters and the new position in a transaction.
-    fn read<F: Fs>(&mut self, caller: &mut Caller<'_, F>) -> Progress<Vec<u8>> {
-        let unread = self.unread.last();
+    fn read<F: Fs>(mut self: Box<Self>, context: &mut Context<'_, F>) -> Started<F> {
+        let (unread, caller) = (self.unread.last(), &mut context.caller);
         let Some(&(partition, to)) = unread.filter(|_| self.letters.seen.len() < LETTERS_MAX)
         else {
-            return Ok(Break(self.summary()));
+            return Ok(context.respond(Ok(self.summary())));
         };
         let (source, group) = (target(&self.topic, partition), self.letters.group.clone());
         let committed = caller.committed_offset(&group, &self.topic, partition)?;
@@ -134,15 +117,11 @@ impl Replay {
         if from >= to {
             self.unread.pop();
             self.position = 0;
-            return Ok(Continue(Event::NextTurn));
-        }
-        let quotas = [Direction::Consume, Direction::Produce];
-        if (quotas.iter()).any(|&quota| !caller.quota_wait(quota, "").is_zero()) {
-            return Ok(Continue(Event::Unpause));
+            return Ok(Step::Continue(self, Event::NextTurn));
         }
         // This ends a concurrent replay, whose last commit may still change the position.
         if !self.is_dry_run && !caller.begin_transaction(Some(&group), None)? {
-            return Ok(Continue(Event::NextTurn));
+            return Ok(Step::Continue(self, Event::NextTurn));
         }
         let stretch = Stretch::new(from..to, PART_RECORDS, PART_BYTES);
         let part = caller.browse(source, stretch, |_| true)?;
@@ -157,17 +136,29 @@ impl Replay {
                 Fault { message, ..fault }
             })?);
         }
-        caller.charge(Direction::Consume, "", part.seen_bytes);
         let written = if runs.is_empty() { 0 } else { part.seen_bytes };
-        caller.charge(Direction::Produce, "", written);
+        context.copied = [part.seen_bytes, written];
         if self.is_dry_run {
-            return Ok(Continue(Event::NextTurn));
+            return Ok(Step::Continue(self, Event::NextTurn));
         }
         let (group, next) = (word::escape(group.as_bytes()), self.position);
         let source = target(&self.topic, partition);
         caller.commit_in_transaction(&group, source, OffsetSpec::Offset(next))?;
-        self.stage = Stage::Written(runs);
-        Ok(Continue(Event::Flush))
+        // Nothing may be appended directly after a flush, so the commit waits for the next turn.
+        let commit = Step::after(Event::NextTurn, |it| or_abort(self.commit(it), it));
+        Ok(Step::after(Event::Flush, move |context| {
+            let stored = (runs.iter()).try_for_each(|run| check_stored(run, &context.caller));
+            or_abort(stored.map_err(Fault::from).and(Ok(commit)), context)
+        }))
+    }
+
+    fn commit<F: Fs>(self: Box<Self>, context: &mut Context<'_, F>) -> Started<F> {
+        context.caller.end_transaction(TxnOutcome::Commit)?;
+        let id = self.letters.group.as_str().into();
+        Ok(Step::after_transaction(id, |is_stored, context| {
+            let next = is_stored.then_some(Step::Continue(self, Event::NextTurn));
+            or_abort(next.ok_or_else(unknown_outcome), context)
+        }))
     }
 
     /// Appends the original record, with a new timestamp so that retention does not delete it at once.
