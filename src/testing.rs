@@ -80,6 +80,7 @@ impl Builder {
     ///
     /// # Errors
     /// One line that says why it cannot start, as `serve` would print it.
+    #[cfg_attr(not(debug_assertions), inline)]
     pub fn start(self) -> Result<Broker, String> {
         self.start_on("127.0.0.1:0")
     }
@@ -88,6 +89,9 @@ impl Builder {
     ///
     /// # Errors
     /// One line that says why it cannot start, as `serve` would print it.
+    // The broker in memory is a second instance of all generic code. Inline, it is compiled only in release builds that call this. Debug builds
+    // compile it once, here, for all test programs.
+    #[cfg_attr(not(debug_assertions), inline)]
     pub fn start_on(mut self, listen: &str) -> Result<Broker, String> {
         let mut directory = None;
         if let Storage::Temporary = self.storage {
@@ -181,6 +185,7 @@ impl Broker {
     /// # Panics
     /// Where it cannot start: no socket is to be had.
     #[must_use]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub fn start() -> Self {
         match Self::builder().start() {
             Ok(broker) => broker,
