@@ -1,6 +1,6 @@
 //! Why a path has no answer, as an object.
 
-use crate::api::{ApiError, Code, ErrorCode, RequestError, ResourceType};
+use crate::api::{ApiError, Code, ErrorCode, RequestError, ResourceType, Run};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
@@ -38,6 +38,19 @@ impl Fault {
         });
         ("application/json", body)
     }
+}
+
+/// The result of an append, directly after the flush.
+pub(super) fn check_stored<F: Fs>(run: &Run, caller: &Caller<'_, F>) -> Result<(), Fault> {
+    let verdict = caller.verdict(run);
+    if run.first_offset + i64::from(run.count) <= verdict.good_below {
+        return Ok(());
+    }
+    Err(verdict.error.clone().unwrap_or_else(not_stored).into())
+}
+
+pub(super) fn not_stored() -> ApiError {
+    ApiError::new(ErrorCode::Storage, "the record could not be stored")
 }
 
 impl From<ApiError> for Fault {

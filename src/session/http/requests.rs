@@ -199,9 +199,7 @@ fn profile(method: Method, path: &[&[u8]]) -> Profile {
     let profile = |growth| Profile::new(Asked::Http, growth);
     match (method, path) {
         #[cfg(feature = "schemas")]
-        _ if super::registry::owns(path) => {
-            profile(Growth::Bounded).with_quota(super::registry::quota(method, path))
-        }
+        _ if super::registry::owns(path) => super::registry::profile(method, path),
         (Method::Get, _) if has_records => profile(Growth::Contents).with_quota(Direction::Consume),
         (Method::Get, [b"api", b"security"]) => profile(Growth::Contents),
         _ if has_records => profile(Growth::Bounded).with_quota(Direction::Produce),

@@ -103,6 +103,39 @@ fn large_responses_wait_for_memory_and_arrive_unchanged() {
     }
 }
 
+#[cfg(feature = "schemas")]
+#[test]
+fn large_schemas_wait_for_memory_and_arrive_unchanged() {
+    let mut rig = limited();
+    rig.server.shared.http.has_writes = true;
+    let schema = serde_json::json!({"type": "string", "description": "x".repeat(60_000)});
+    let body = serde_json::json!({"schemaType": "JSON", "schema": schema.to_string()}).to_string();
+    let head = "POST /subjects/s/versions HTTP/1.0\r\nContent-Type: application/json\r\n";
+    let client = rig.connect(format!(
+        "{head}Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    ));
+    rig.pass_seconds(3);
+    assert!(client.text().contains(r#""id":1"#));
+    for path in ["schemas/ids/1", "subjects/s/versions/1", "schemas"] {
+        let request = format!("GET /{path} HTTP/1.0\r\n\r\n");
+        let expected = rig.lines(&request);
+        assert!(expected.len() > 60_000, "{expected}");
+        let clients = paused(&mut rig, request.as_bytes(), 40);
+        assert!(
+            rig.lines("GET /subjects HTTP/1.0\r\n\r\n")
+                .ends_with(r#"["s"]"#)
+        );
+        for client in &clients {
+            client.stream.borrow_mut().is_paused = false;
+            rig.send(client, "");
+        }
+        rig.settle();
+        assert!(clients.iter().all(|it| it.text() == expected), "{path}");
+        assert!(rig.peak <= LIMIT, "{path}: {}", rig.peak);
+    }
+}
+
 #[test]
 fn only_large_http_responses_wait_for_memory() {
     let mut rig = limited();

@@ -17,16 +17,17 @@ use std::rc::Rc;
 
 use serde_json::json;
 
-use crate::api::{ErrorCode, RequestError, Verdict};
+use crate::api::{Asked, ErrorCode, RequestError};
 use crate::auth::quota::Direction;
 use crate::fs::Fs;
-use crate::protocol::http::{Head, Method, Status};
+use crate::protocol::http::{Method, Status};
 use crate::schema::SCHEMA_BYTES_MAX;
 use crate::session::listing::is_piece_full;
-use crate::session::request::{Event, Pending};
+use crate::session::request::{Event, Growth, Pending, Profile};
 use crate::work::{self, Budget};
 
-use super::fault::Fault;
+use super::fault::{Fault, check_stored};
+use super::pieces::Full;
 use super::{Client, Context, Input, Step};
 use call::{Call, Change, Code, Handled, Reply, Request, Stop, encode, refusal};
 use state::Setting;
@@ -64,12 +65,14 @@ pub(super) fn owns(path: &[&[u8]]) -> bool {
         .is_some_and(|first| ROOTS.iter().any(|root| root.as_bytes() == *first))
 }
 
-/// Reads are charged their response. Other requests are charged their own size, which includes the schema that they bring.
-pub(super) fn quota(method: Method, path: &[&[u8]]) -> Direction {
-    let path = path.strip_suffix(&[&b""[..]]).unwrap_or(path);
-    match (method, path) {
-        (Method::Get, _) | (_, [.., b"schemas", _, _, b"decode"]) => Direction::Consume,
-        _ => Direction::Produce,
+/// Reads are charged their response, and wait for its memory. Other requests are charged their own size, which includes the schema that they bring.
+pub(super) fn profile(method: Method, path: &[&[u8]]) -> Profile {
+    let profile = |growth, quota| Profile::new(Asked::Http, growth).with_quota(quota);
+    match (method, path.strip_suffix(&[&b""[..]]).unwrap_or(path)) {
+        (Method::Get, _) | (_, [.., b"schemas", _, _, b"decode"]) => {
+            profile(Growth::Contents, Direction::Consume)
+        }
+        _ => profile(Growth::Bounded, Direction::Produce),
     }
 }
 
@@ -171,13 +174,19 @@ pub(super) fn serve<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> S
             .collect(),
         body: input.body.to_vec(),
     };
-    let tickets = Vec::new();
-    Box::new(Job { request, tickets }).poll(context)
+    let job = Job {
+        request: Rc::new(request),
+        is_read: context.profile.growth == Growth::Contents,
+        tickets: Vec::new(),
+    };
+    Box::new(job).poll(context)
 }
 
 /// A request until its handler has replied.
+#[derive(Clone)]
 struct Job {
-    request: Request,
+    request: Rc<Request>,
+    is_read: bool,
     /// Only the last may be unfinished.
     tickets: Vec<Rc<Ticket>>,
 }
@@ -211,7 +220,7 @@ impl<F: Fs> Pending<F, Client> for Job {
         });
         match handled {
             Ok(Reply::Body(body)) => context.send(Status::OK, MEDIA_TYPE, &body),
-            Ok(Reply::List(items)) => Listing::start(items, context),
+            Ok(Reply::List(items)) => send_list(items, context),
             Ok(Reply::Change(change)) => {
                 append(change, context).unwrap_or(Step::Continue(self, Event::NextTurn))
             }
@@ -229,6 +238,10 @@ impl<F: Fs> Pending<F, Client> for Job {
     fn keeps_input(&self) -> bool {
         true
     }
+
+    fn repetition(&self) -> Option<Box<dyn Pending<F, Client>>> {
+        self.is_read.then(|| Box::new(self.clone()) as _)
+    }
 }
 
 /// Responds after the flush. `None` if the log has records that the state lacks, so that the handler must run again.
@@ -244,67 +257,41 @@ fn append<F: Fs>(change: Change, context: &mut Context<'_, F>) -> Option<Step<F>
     let body = change.body;
     Some(match appended.transpose()? {
         Err(error) => context.respond(Err(error.into())),
-        Ok(run) => Step::after(Event::Flush, move |context: &mut Context<'_, F>| {
-            let verdict = context.caller.verdict(&run).clone();
-            match verdict {
-                Verdict {
-                    good_below,
-                    error: Some(error),
-                } if good_below < run.first_offset + i64::from(run.count) => {
-                    context.respond(Err(error.into()))
-                }
-                _ => context.send(Status::OK, MEDIA_TYPE, &body),
-            }
-        }),
+        Ok(run) => Step::after(
+            Event::Flush,
+            move |context: &mut Context<'_, F>| match check_stored(&run, &context.caller) {
+                Ok(()) => context.send(Status::OK, MEDIA_TYPE, &body),
+                Err(fault) => context.respond(Err(fault)),
+            },
+        ),
     })
 }
 
-/// An array that is sent in pieces.
-struct Listing(Peekable<Box<dyn Iterator<Item = Vec<u8>>>>);
+type Items = Box<dyn Iterator<Item = Vec<u8>>>;
 
-impl Listing {
-    fn start<F: Fs>(
-        items: Box<dyn Iterator<Item = Vec<u8>>>,
-        context: &mut Context<'_, F>,
-    ) -> Step<F> {
-        let (mut listing, mut first) = (Self(items.peekable()), b"[".to_vec());
-        if listing.write(context.work, &mut first) {
-            return context.send(Status::OK, MEDIA_TYPE, &first);
-        }
-        let (call, out) = (context.call, context.out.tail_mut());
-        call.write_head(&Head::new(Status::OK, MEDIA_TYPE), context.now.wall_ms, out);
-        if call.is_head {
-            return context.done();
-        }
-        call.piece(out, |out| out.extend_from_slice(&first));
-        Step::Continue(Box::new(listing), Event::OutputDrained)
+/// Sends an array, in pieces if it is long.
+fn send_list<F: Fs>(items: Items, context: &mut Context<'_, F>) -> Step<F> {
+    let (mut items, mut first) = (items.peekable(), b"[".to_vec());
+    if write_items(&mut items, context.work, &mut first).is_ok() {
+        return context.send(Status::OK, MEDIA_TYPE, &first);
     }
-
-    /// Returns whether the array has ended.
-    fn write(&mut self, budget: Budget, out: &mut Vec<u8>) -> bool {
-        while let Some(item) = self.0.next() {
-            out.extend(item);
-            if self.0.peek().is_some() {
-                out.push(b',');
-                if is_piece_full(budget, out) {
-                    return false;
-                }
-            }
-        }
-        out.push(b']');
-        true
-    }
+    context.in_pieces(MEDIA_TYPE, first, move |_, piece| {
+        write_items(&mut items, piece.budget, &mut piece.out)
+    })
 }
 
-impl<F: Fs> Pending<F, Client> for Listing {
-    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        let (budget, out) = (context.work, context.out.tail_mut());
-        if !context.call.piece(out, |out| self.write(budget, out)) {
-            return Step::Continue(self, Event::OutputDrained);
+fn write_items(items: &mut Peekable<Items>, budget: Budget, out: &mut Vec<u8>) -> Result<(), Full> {
+    while let Some(item) = items.next() {
+        out.extend(item);
+        if items.peek().is_some() {
+            out.push(b',');
+            if is_piece_full(budget, out) {
+                return Err(Full);
+            }
         }
-        context.call.end_pieces(out);
-        context.done()
     }
+    out.push(b']');
+    Ok(())
 }
 
 fn refuse<F: Fs>(code: Code, message: &str, context: &mut Context<'_, F>) -> Step<F> {

@@ -12,12 +12,11 @@ use crate::broker::Caller;
 use crate::format::{header_block, headers};
 use crate::fs::Fs;
 use crate::record::{Record, TxnOutcome};
-use crate::session::http::fault::{Fault, object};
+use crate::session::http::fault::{Fault, check_stored, object};
 use crate::session::http::{Client, Context, Started, Step};
 use crate::session::request::{Event, Pending};
 use crate::session::target;
 
-use super::topics::check_stored;
 use super::unknown_outcome;
 
 /// A request ends after about so many letters, because it remembers each.
@@ -148,7 +147,7 @@ impl Replay {
         let commit = Step::after(Event::NextTurn, |it| or_abort(self.commit(it), it));
         Ok(Step::after(Event::Flush, move |context| {
             let stored = (runs.iter()).try_for_each(|run| check_stored(run, &context.caller));
-            or_abort(stored.map_err(Fault::from).and(Ok(commit)), context)
+            or_abort(stored.and(Ok(commit)), context)
         }))
     }
 

@@ -6,12 +6,12 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use serde::Deserialize;
 
-use crate::api::{ApiError, ErrorCode, Payload, Request, Response, Run, Target};
-use crate::broker::{Caller, Outcome, Resumed};
+use crate::api::{Payload, Request, Response, Target};
+use crate::broker::{Outcome, Resumed};
 use crate::format::header_block;
 use crate::fs::Fs;
 use crate::protocol::json_record::JsonRecord;
-use crate::session::http::fault::{Fault, object};
+use crate::session::http::fault::{check_stored, not_stored, object};
 use crate::session::http::{Context, Started, Step};
 use crate::session::request::Event;
 
@@ -131,7 +131,7 @@ pub(super) fn produce<F: Fs>(
         (run, None) => run.ok_or_else(not_stored)?,
     };
     Ok(Step::after(Event::Flush, move |context| {
-        let stored = check_stored(&run, &context.caller).map_err(Fault::from);
+        let stored = check_stored(&run, &context.caller);
         context.respond(stored.map(|()| {
             object(|stored| {
                 stored.number("partition", run.partition);
@@ -139,17 +139,4 @@ pub(super) fn produce<F: Fs>(
             })
         }))
     }))
-}
-
-/// The result of an append, directly after the flush.
-pub(super) fn check_stored<F: Fs>(run: &Run, caller: &Caller<'_, F>) -> Result<(), ApiError> {
-    let verdict = caller.verdict(run);
-    if run.first_offset + i64::from(run.count) <= verdict.good_below {
-        return Ok(());
-    }
-    Err(verdict.error.clone().unwrap_or_else(not_stored))
-}
-
-fn not_stored() -> ApiError {
-    ApiError::new(ErrorCode::Storage, "the record could not be stored")
 }
