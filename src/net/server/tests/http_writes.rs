@@ -88,3 +88,26 @@ fn a_replay_waits_for_both_quotas_and_is_charged_to_them() {
         assert!(empty.contains(r#""end":true"#), "{quota}: {empty}");
     }
 }
+
+#[test]
+fn a_replay_ends_when_its_dead_letter_topic_is_replaced() {
+    let mut rig = Rig::new();
+    rig.server.shared.http.has_writes = true;
+    rig.lines("CREATE dead\nQUEUE q errors.deadletterqueue.topic.name=dead\nPUT t job\n");
+    let jobs = rig.lines("TAKE q t\n");
+    rig.lines(format!("REJECT {}\n", &jobs["OK 1\n".len()..][..16]));
+    rig.pass_seconds(1);
+    // This debt pauses the replay before its first read.
+    rig.lines("SECURITY quota default - producer_byte_rate 50000\n");
+    rig.lines(format!(
+        "PRODUCE other -1 900000\n{}\n",
+        "x".repeat(900_000)
+    ));
+    let client = rig.connect(post("groups/q/replay", "{}"));
+    rig.settle();
+    assert_eq!(client.text(), "");
+    rig.lines("DELETE dead\n");
+    rig.lines("CREATE dead\n");
+    rig.pass_seconds(30);
+    assert!(client.text().contains("dead was deleted during the replay"));
+}

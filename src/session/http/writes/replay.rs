@@ -11,6 +11,7 @@ use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::format::{header_block, headers};
 use crate::fs::Fs;
+use crate::protocol::wire::Uuid;
 use crate::record::{Record, TxnOutcome};
 use crate::session::http::fault::{Fault, check_stored, object};
 use crate::session::http::{Client, Context, Started, Step};
@@ -36,6 +37,8 @@ pub(super) struct Body {
 struct Replay {
     letters: DeadLetters,
     topic: String,
+    /// The offsets below are those of this topic, and not of a later one with its name.
+    topic_id: Option<Uuid>,
     is_dry_run: bool,
     /// The unread partitions in descending order, with their ends at the start: records that fail again wait for the next replay.
     unread: Vec<(u32, i64)>,
@@ -73,6 +76,7 @@ pub(super) fn start<F: Fs>(queue: &[u8], body: &Body, context: &mut Context<'_, 
     }
     let replay = Replay {
         letters,
+        topic_id: caller.topic_uuid(topic.as_bytes()),
         topic,
         is_dry_run: body.dry_run,
         unread,
@@ -111,6 +115,10 @@ impl Replay {
         };
         let (source, group) = (target(&self.topic, partition), self.letters.group.clone());
         let committed = caller.committed_offset(&group, &self.topic, partition)?;
+        if caller.topic_uuid(source.topic) != self.topic_id {
+            let message = format!("{} was deleted during the replay; replay again", self.topic);
+            return Err(Fault::no_path(&message));
+        }
         let from = committed.map_or(0, |committed| committed.offset);
         let from = from.max(self.position);
         if from >= to {
