@@ -601,3 +601,54 @@ fn a_backup_ends_before_a_record_that_a_failed_sync_refused() {
         text.escape_ascii()
     );
 }
+
+/// A broker whose backup has just released its lock.
+fn after_a_backup() -> Rig {
+    let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "1000")]);
+    rig.create("a", 1, &[]);
+    rig.put("a", "x");
+    let _lock = rig.mem.lock(Path::new("/data/topics")).unwrap();
+    rig.later(second() * 100);
+    rig.put("a", "y");
+    rig.later(second() * 100);
+    assert!(has_backup_ends(&rig));
+    rig
+}
+
+fn has_backup_ends(rig: &Rig) -> bool {
+    rig.mem.exists(Path::new("/data/backup-ends")).unwrap()
+}
+
+#[test]
+fn stale_backup_ends_are_removed_before_retention_resumes() {
+    let mut rig = after_a_backup();
+    rig.fail_at(0, FaultKind::NoSpace);
+    rig.later(second());
+    assert_eq!(rig.fs.struck(), 1);
+    assert!(!has_backup_ends(&rig) || rig.values("a") == ["x", "y"]);
+    rig.later(second() * 100);
+    assert!(!has_backup_ends(&rig));
+    assert_eq!(rig.offsets("a"), [(0, 2, 2)]);
+}
+
+#[test]
+fn stale_backup_ends_are_removed_after_a_start_with_a_failed_operation() {
+    for at in 0.. {
+        let old = after_a_backup();
+        let fs = FaultFs::new(old.mem.kill());
+        fs.arm(Fault {
+            at,
+            from_then_on: false,
+            kind: FaultKind::NoSpace,
+            reads: false,
+        });
+        let started = Rig::start_on(fs.clone(), old.settings.clone(), old.now().wall_ms);
+        if fs.struck() == 0 {
+            break;
+        }
+        if let Ok(mut rig) = started {
+            rig.later(second() * 100);
+            assert!(!has_backup_ends(&rig), "operation {at}");
+        }
+    }
+}

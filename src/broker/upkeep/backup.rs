@@ -4,8 +4,8 @@
 //! file exists, it changes nothing below these ends: retention, compaction and producer snapshots pause. docs/format.md describes the lines.
 
 use std::fmt::Write as _;
-use std::io;
 use std::time::Duration;
+use std::{io, mem};
 
 use crate::broker::store::Store;
 use crate::fs::{File, Fs, OpenMode};
@@ -28,6 +28,11 @@ enum State {
     /// The pause ended before the backup did, which must release its lock to get another.
     Expired,
 }
+
+/// The pause must end, but the file could not be removed.
+const OVERDUE: State = State::Paused {
+    until: Duration::ZERO,
+};
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Backup {
@@ -68,34 +73,39 @@ impl<F: Fs> Store<F> {
                 State::Paused { until }
             }
             State::Paused { until } if !is_requested || now >= until || !has_space() => {
-                self.remove_backup_ends();
-                log::info!("retention and compaction resume");
-                if is_requested {
+                if self.remove_backup_ends() {
+                    log::info!("retention and compaction resume");
                     State::Expired
                 } else {
-                    State::Idle
+                    OVERDUE
                 }
             }
-            State::Expired if !is_requested => State::Idle,
             unchanged => unchanged,
         };
+        if self.backup.state == State::Expired && !is_requested {
+            self.backup.state = State::Idle;
+        }
         let is_paused = self.backup.paused_until().is_some();
         self.context.are_snapshots_paused.set(is_paused);
     }
 
-    /// Tells a backup that the ends no longer hold.
-    pub(in crate::broker) fn remove_backup_ends(&self) {
+    /// Tells a backup that the ends no longer hold, and returns whether that succeeded. If not, cleanup is paused until a later check succeeds.
+    pub(in crate::broker) fn remove_backup_ends(&mut self) -> bool {
         let path = self.settings.data_dir.join(BACKUP_ENDS);
         if self.fs.exists(&path).unwrap_or(true)
             && let Err(error) = self.fs.remove_file(&path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            log::warn!("{} cannot be removed: {error}", path.display());
+            if mem::replace(&mut self.backup.state, OVERDUE) != OVERDUE {
+                log::warn!("cleanup is paused until {BACKUP_ENDS} can be removed: {error}");
+            }
+            return false;
         }
+        true
     }
 
     /// Needs no sync: a power cut also ends the backup.
-    fn write_backup_ends(&self) -> io::Result<()> {
+    fn write_backup_ends(&mut self) -> io::Result<()> {
         let mut whole: Vec<_> = self.unserved.keys().cloned().collect();
         if self.journal.is_kept() {
             whole.extend(JOURNAL.map(|file| format!("./{file}")));
