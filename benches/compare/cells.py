@@ -1,5 +1,6 @@
 """What is measured, in which order; each cell leaves a JSON file and the client's own words under raw/."""
 
+import itertools
 import json
 import os
 import platform
@@ -16,7 +17,7 @@ FIRST_RECORDS = {NONE: {100: 204_800, 1024: 40_960, 10240: 8_192}, FSYNC: {100: 
 RECORDS_UNIT = 8_192
 TRIES_MAX = 3
 LATENCY_SIZE = 100
-SETTLE_SECONDS = 5
+JIT_RATE_FACTOR = 5
 FILL_SIZE = 1024
 
 
@@ -45,7 +46,7 @@ def note_machine(out, arguments, peers, missing, root):
 
 
 def names(peer, durability):
-    """The cells of one start of a broker, in order."""
+    """The cells of one start of a broker, in order. Latency has a start of its own."""
     found = ["start"]
     for size in SIZES:
         for client, all_connections in peer.clients.items():
@@ -53,7 +54,6 @@ def names(peer, durability):
                 found.append(f"produce-{client}-{size}-{connections}")
                 if durability == NONE:
                     found.append(f"consume-{client}-{size}-{connections}")
-    found.append("latency")
     if durability == NONE:
         found.append("fill")
     return found
@@ -74,12 +74,15 @@ def load(path):
 
 def measure(out, arguments, peers):
     began = time.monotonic()
-    for repeat in range(1, arguments.repeats + 1):
+    # Latency comes first: after gigabytes were written and deleted, a disk can stall for longer than a pause could reasonably wait.
+    os.sync()
+    for is_latency, repeat in itertools.product((True, False), range(1, arguments.repeats + 1)):
         # Another order each time, so that nobody is always first.
         shift = (repeat - 1) % max(1, len(peers))
         for durability in (NONE, FSYNC):
             for peer in peers[shift:] + peers[:shift]:
-                session = Session(out, arguments, repeat, durability, peer)
+                cells = ["latency"] if is_latency else names(peer, durability)
+                session = Session(out, arguments, repeat, durability, peer, cells)
                 minutes = (time.monotonic() - began) / 60
                 if session.todo and minutes > arguments.minutes:
                     print(f"compare: {arguments.minutes:g} minutes are over; the same command goes on here", file=sys.stderr)
@@ -92,9 +95,9 @@ def measure(out, arguments, peers):
 class Session:
     """One start of one broker and all its cells."""
 
-    def __init__(self, out, arguments, repeat, durability, peer):
+    def __init__(self, out, arguments, repeat, durability, peer, cells):
         self.out, self.arguments, self.repeat, self.durability, self.peer = out, arguments, repeat, durability, peer
-        self.todo = [n for n in names(peer, durability) if arguments.fresh or load(self.path(n)) is None]
+        self.todo = [n for n in cells if arguments.fresh or load(self.path(n)) is None]
 
     def path(self, name, repeat=None):
         return path_of(self.out, repeat or self.repeat, self.durability, self.peer, name)
@@ -170,9 +173,9 @@ class Session:
     def latency(self):
         if "latency" in self.todo:
             a = self.arguments
-            # What the cells before left dirty is on the disk, and what they deleted is gone: neither is a part of this.
+            if self.peer.needs_jit_warm_up:
+                self.peer.latency("warm-up", a.rate * JIT_RATE_FACTOR, a.latency_seconds, LATENCY_SIZE, self.raw("warm-up"))
             os.sync()
-            time.sleep(SETTLE_SECONDS)
             self.keep("latency", self.timed(self.peer.latency, "latency", "latency", a.rate, a.latency_seconds, LATENCY_SIZE))
 
     def fill(self):

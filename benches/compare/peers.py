@@ -20,6 +20,7 @@ class Peer:
     name = ""
     # For each kind of client, which numbers of connections it is measured with.
     clients = {"own": (1, 16)}
+    needs_jit_warm_up = False
 
     def __init__(self, files):
         self.files = files
@@ -96,6 +97,7 @@ class Kafka(Peer):
     name = "kafka"
     # ProducerPerformance and ConsumerPerformance are one client each; sixteen of them would be sixteen virtual machines on two cores.
     clients = {"java": (1,), "librdkafka": (1, 16)}
+    needs_jit_warm_up = True
     # ApiVersions, version 0: key 18, correlation 1, client "c". Its answer repeats the correlation.
     greeting = (
         bytes.fromhex("0000000b" "0012" "0000" "00000001" "0001" "63"),
