@@ -22,7 +22,7 @@ pub(crate) struct Options {
     /// One workload in detail.
     #[arg(long, value_enum)]
     pub(crate) mode: Option<Mode>,
-    /// The table of this project's own goals: all workloads, restarts and memory, medians of several rounds. It takes about eight minutes.
+    /// The table of this project's own goals: all workloads, restarts and memory, medians of several rounds. It takes about four minutes.
     #[arg(long, conflicts_with_all = ["mode", "size", "connections", "fsync"])]
     pub(crate) goals: bool,
     /// How records are written.
