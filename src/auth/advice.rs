@@ -35,14 +35,15 @@ impl Policy {
         );
         let consume = ("to let it consume", &[Read][..]);
         let exactly = ("to allow it", &[operation][..]);
+        let monitor = ("if it only monitors", &[Describe][..]);
         let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
         // Clients look a resource up before they use it, so a refused `describe` does not show what they need.
         let purposes = match (operation, resource) {
             // No topic and no ACL can have such a name.
             (_, Resource::Topic(name)) if !name.iter().all(is_legal) => Vec::new(),
-            (Describe, Resource::Topic(_)) => vec![exactly, produce, consume],
-            (Describe, Resource::Group(_)) => vec![exactly, consume],
-            (Describe, Resource::TransactionalId(_)) => vec![exactly, (produce.0, &[Write])],
+            (Describe, Resource::Topic(_)) => vec![monitor, produce, consume],
+            (Describe, Resource::Group(_)) => vec![monitor, consume],
+            (Describe, Resource::TransactionalId(_)) => vec![monitor, (produce.0, &[Write])],
             (Write, Resource::Topic(_)) => vec![produce],
             (IdempotentWrite, _) => {
                 let user = shell_word(peer.user.as_bytes());

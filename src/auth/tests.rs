@@ -324,3 +324,18 @@ fn advice_quotes_names_and_subjects_for_a_shell() {
         );
     }
 }
+
+#[test]
+fn advice_does_not_offer_describe_as_the_fix_for_a_consumer() {
+    let policy = Policy::from_entries("admin root").unwrap();
+    let peer = Peer {
+        user: "app",
+        subject: None,
+        address: None,
+    };
+    assert_eq!(
+        policy.advice(peer, Describe, Group(b"g"), true),
+        "; if it only monitors: `mini-broker acls allow app describe --group g`\
+         ; to let it consume: `mini-broker acls allow app read --group g`"
+    );
+}
