@@ -150,6 +150,12 @@ fn flag_value(name: &[u8]) -> String {
     format!("{separator}{}", shell_word(name))
 }
 
+/// A suggested command whose last argument is `name`, even if that begins with a dash.
+pub(crate) fn shell_command(command: &str, name: &[u8]) -> String {
+    let guard = if name.starts_with(b"-") { " --" } else { "" };
+    format!("{command}{guard} {}", shell_word(name))
+}
+
 /// A name in a suggested command, quoted for a shell. One that is not safe to show and paste becomes a placeholder.
 pub(crate) fn shell_word(name: &[u8]) -> Cow<'_, str> {
     // Backticks delimit the command in the log.

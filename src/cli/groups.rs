@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted, quoted};
+use crate::auth::shell_command;
 use crate::client::{Admin, Committed, Error};
 
 use super::online::{self, Cell, Connect, Listing, ignore_if};
@@ -287,8 +288,9 @@ fn describe(group: &str, topic: Option<&str>, listing: &Listing) -> Result<(), F
     }
     if !held.is_empty() && !shows_held {
         let held = counted(held.values().sum::<u64>(), "more record");
+        let command = shell_command("mini-broker groups explain", group.as_bytes());
         say(&format!(
-            "behind open transactions, and not in the lag: {held}; see `mini-broker groups explain`"
+            "behind open transactions, and not in the lag: {held}; see `{command}`"
         ));
     }
     rows.print()

@@ -8,6 +8,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
 
 use crate::api::{ErrorCode, PartitionHealth, TopicInfo, counted};
+use crate::auth::shell_command;
 use crate::client::{Admin, Error};
 use crate::clock::{Clock, SystemClock};
 use crate::json;
@@ -159,7 +160,12 @@ fn group_warnings(admin: &mut Admin) -> Result<Vec<String>, Error> {
     let warning = |line: &Vec<u8>| {
         let diagnosis: serde_json::Value = serde_json::from_slice(line).ok()?;
         let summary = diagnosis.get("summary")?.as_str()?.strip_suffix('.')?;
-        Some(format!("group {summary}; see `mini-broker groups explain`"))
+        let group = diagnosis.get("group").and_then(serde_json::Value::as_str);
+        let command = shell_command(
+            "mini-broker groups explain",
+            group.unwrap_or_default().as_bytes(),
+        );
+        Some(format!("group {summary}; see `{command}`"))
     };
     Ok(found.iter().filter_map(warning).collect())
 }

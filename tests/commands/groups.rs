@@ -514,8 +514,7 @@ fn status_warns_of_a_stuck_group_and_stays_healthy() {
         .lines()
         .filter(|line| line.starts_with("warning   group"))
         .collect();
-    let expected =
-        "warning   group g has missed records that were deleted; see `mini-broker groups explain`";
+    let expected = "warning   group g has missed records that were deleted; see `mini-broker groups explain g`";
     assert_eq!(warnings, [expected]);
 }
 
@@ -530,7 +529,11 @@ fn describe_shows_the_records_behind_an_open_transaction() {
     assert_eq!(BufReader::new(&open).lines().take(4).count(), 4);
     let rows = run(&broker, &["groups", "describe", "g"]);
     assert!(rows.text().starts_with("t\t0\t5\t5\t0\t-\n"), "{rows:?}");
-    assert!(rows.err.contains("2 more records"), "{rows:?}");
+    assert!(
+        rows.err
+            .contains("2 more records; see `mini-broker groups explain g`"),
+        "{rows:?}"
+    );
     let json = run(&broker, &["groups", "describe", "g", "--json"]).good();
     assert!(json.contains(r#""lag":0,"held":2,"#), "{json}");
 }

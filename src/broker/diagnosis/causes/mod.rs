@@ -11,7 +11,7 @@ use super::facts::{Facts, Partition};
 use super::report::Report;
 use super::{is_within, span};
 use crate::api::{counted, quoted};
-use crate::auth::shell_word;
+use crate::auth::shell_command;
 
 /// Records that have waited this long are late for a reason. Healthy transactions and rebalances are shorter.
 pub(super) const LATE: Duration = Duration::from_secs(15);
@@ -206,8 +206,7 @@ impl Diagnosis {
     }
 
     fn with_command(mut self, command: &str, name: &[u8]) -> Self {
-        let guard = if name.starts_with(b"-") { " --" } else { "" };
-        self.command = Some(format!("{command}{guard} {}", shell_word(name)));
+        self.command = Some(shell_command(command, name));
         self
     }
 }
