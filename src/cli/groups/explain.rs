@@ -89,6 +89,9 @@ fn render(diagnosis: &Value) -> String {
 }
 
 fn overview(facts: &Value) -> String {
+    if facts.get("state").is_some_and(|state| state == "dead") {
+        return "The group does not exist: it has no members and no committed offsets.".to_owned();
+    }
     let labelled = |object, key| Some(format!("{key} {}", cell(object, key)?));
     let isolation = list(facts, "partitions")
         .iter()
@@ -152,4 +155,18 @@ fn table(rows: &[Value], columns: Columns) -> Vec<String> {
         .iter()
         .map(|line| line.trim_end().to_owned())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::overview;
+
+    #[test]
+    fn a_group_that_nobody_has_joined_is_not_called_dead() {
+        let text = |state| overview(&json!({"type": "simple", "state": state, "lag": 0}));
+        assert!(text("dead").starts_with("The group does not exist"));
+        assert_eq!(text("empty"), "type simple, state empty, lag 0");
+    }
 }

@@ -60,7 +60,7 @@ impl Cause {
             Self::Throttled => ("throttled", "is slowed down by a quota"),
             Self::PartitionOffline => ("partition_offline", "cannot read an offline partition"),
             Self::RecordsDeleted => ("records_deleted", "has missed records that were deleted"),
-            Self::JobsFailing => ("jobs_failing", "has jobs that keep failing"),
+            Self::JobsFailing => ("jobs_failing", "has had failing jobs in the last minute"),
             Self::MemberRefused => ("member_refused", "has refused a consumer"),
             Self::MemberTimedOut => (
                 "member_timed_out",
