@@ -348,7 +348,7 @@ impl<F: Fs> Opening<'_, F> {
         if scanned.write_rows(&self.context.fs, &self.dir, base..upper, !self.is_synced)? {
             self.report.rebuilt_indexes += 1;
             log::info!(
-                "{}: indexes of {base:020}.log did not match it and were rebuilt",
+                "{}: updated the indexes of {base:020}.log from its records",
                 self.label()
             );
         }
