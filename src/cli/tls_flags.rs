@@ -81,13 +81,16 @@ impl TlsFlags {
 
     /// Warns once that a broker without users serves everyone beyond loopback.
     pub(super) fn warn_if_exposed(&self, listening: &[Address]) {
-        let mut sockets = listening.iter().filter_map(Address::socket_addr);
-        if !self.require_client_cert
-            && let Some(address) =
-                sockets.find(|address| !address.ip().to_canonical().is_loopback())
-        {
+        let exposed: Vec<_> = listening
+            .iter()
+            .filter_map(Address::socket_addr)
+            .filter(|address| !address.ip().to_canonical().is_loopback())
+            .map(|address| address.to_string())
+            .collect();
+        if !self.require_client_cert && !exposed.is_empty() {
+            let addresses = exposed.join(" or ");
             log::warn!(
-                "everyone who reaches {address} can read and delete all records; protect the broker with `mini-broker secure`"
+                "everyone who reaches {addresses} can read and delete all records; protect the broker with `mini-broker secure`"
             );
         }
     }

@@ -153,6 +153,27 @@ fn path(path: &Path) -> &str {
 }
 
 #[test]
+fn the_warning_of_open_access_names_every_exposed_listener() {
+    let output = Command::new(BINARY)
+        .args(["run", "--listen", "127.0.0.1:0"])
+        .args([
+            "--listen",
+            "0.0.0.0:0",
+            "--listen",
+            "0.0.0.0:0",
+            "--",
+            "true",
+        ])
+        .output()
+        .unwrap();
+    let log = String::from_utf8(output.stderr).unwrap();
+    let warning = log.lines().find(|line| line.contains("everyone who"));
+    let warning = warning.expect(&log);
+    assert_eq!(warning.matches("0.0.0.0:").count(), 2, "{log}");
+    assert!(!warning.contains("127.0.0.1"), "{log}");
+}
+
+#[test]
 fn a_healthy_start_misses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
