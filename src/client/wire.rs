@@ -53,6 +53,16 @@ const FAR: Duration = Duration::from_hours(24 * 365 * 100);
 const CLOSED_WITHOUT_RESPONSE: &str = "the peer closed it without a response. Unless it is starting or stopping, it does not seem to be mini-broker; \
     check the address, or if it is Kafka, use Kafka's own tools, such as kafka-topics.sh";
 
+/// Names the likely cause if `error`, which came before any response, means that the peer closed the connection.
+pub(crate) fn explain_early_close(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::ConnectionReset
+        | io::ErrorKind::BrokenPipe => io::Error::new(error.kind(), CLOSED_WITHOUT_RESPONSE),
+        _ => error,
+    }
+}
+
 /// Locks a mutex, even if a thread panicked while it held the lock.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -221,14 +231,8 @@ impl Connection {
     }
 
     pub(super) fn lost(&self, mut source: io::Error) -> Error {
-        let is_closed = matches!(
-            source.kind(),
-            io::ErrorKind::UnexpectedEof
-                | io::ErrorKind::ConnectionReset
-                | io::ErrorKind::BrokenPipe
-        );
-        if is_closed && !self.has_responded {
-            source = io::Error::new(source.kind(), CLOSED_WITHOUT_RESPONSE);
+        if !self.has_responded {
+            source = explain_early_close(source);
         }
         Error::Lost {
             address: self.address.clone(),

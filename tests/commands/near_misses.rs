@@ -102,13 +102,15 @@ fn a_peer_that_closes_like_kafka_is_said_not_to_be_mini_broker() {
             "status",
             "consume t",
             "shell PING",
+            "schemas list",
         ] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let address = listener.local_addr().unwrap().to_string();
             let child = spawn_at(&address, &line.split(' ').collect::<Vec<_>>());
-            let peer = thread::spawn(move || {
-                let (mut stream, _) = listener.accept().unwrap();
-                stream.read(&mut vec![0; read_bytes]).unwrap()
+            thread::spawn(move || {
+                for stream in listener.incoming() {
+                    let _ = stream.unwrap().read(&mut vec![0; read_bytes]);
+                }
             });
             let result = ended(child);
             assert!(
@@ -117,7 +119,6 @@ fn a_peer_that_closes_like_kafka_is_said_not_to_be_mini_broker() {
                     && result.err.contains("kafka-topics.sh"),
                 "{line}: {result:?}"
             );
-            peer.join().unwrap();
         }
     }
 }

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::api::quoted;
 use crate::client::endpoint::Stream;
+use crate::client::wire::explain_early_close;
 use crate::client::{Endpoint, Error, Refusal};
 use crate::schema::{Dialect, IMPORTS_MAX, Import, Language, Schema};
 
@@ -95,6 +96,13 @@ pub(super) fn request<T: DeserializeOwned>(
         .and_then(|()| stream.write_all(request.as_bytes()))
         .and_then(|()| stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response))
         .and_then(|_| parse(&response))
+        .map_err(|error| {
+            if response.is_empty() {
+                explain_early_close(error)
+            } else {
+                error
+            }
+        })
         .map_err(|source| Error::Lost {
             address: address(),
             source: Arc::new(source),
