@@ -83,7 +83,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut rows = Rows::new(args.json);
     if args.dry_run {
         let (plans, report) = mirror::plan(&options).map_err(failed)?;
-        for plan in plans {
+        for plan in &plans {
             let action = match plan.existing {
                 0 => "create",
                 existing if existing < plan.partitions => "extend",
@@ -98,6 +98,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             ]);
         }
         rows.print()?;
+        if !args.json && plans.iter().any(|plan| plan.existing == 0) {
+            super::say(
+                "new topics get relaxed limits on sizes and timestamps, so that they accept old records; --finish applies the source's settings",
+            );
+        }
         return exit_code(&report, "some topics cannot be copied");
     }
     let (column, failure, report) = if args.verify {

@@ -478,6 +478,13 @@ fn an_idle_mirror_stops_for_another_writer() {
 }
 
 #[test]
+fn a_dry_run_says_that_the_relaxed_limits_are_temporary() {
+    let pair = Pair::start();
+    pair.mirror("--dry-run")
+        .wait_for_message("--finish applies the source's settings");
+}
+
+#[test]
 fn older_record_formats_are_copied_but_refused_as_a_target() {
     let pair = Pair::start();
     for server in [&pair.source, &pair.target] {
