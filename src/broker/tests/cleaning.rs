@@ -311,7 +311,7 @@ fn a_full_disk_is_no_reason_for_ever() {
 
 #[test]
 fn want_of_descriptors_is_no_reason_for_ever() {
-    for at in 0.. {
+    for at in places() {
         // With a lag, choosing a partition looks into its files, too.
         let mut rig = rig(&[("min.compaction.lag.ms", "1")]);
         // Each page of a new journal would be one more operation to fail.
