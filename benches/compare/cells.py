@@ -12,6 +12,8 @@ import processes
 from peers import FSYNC, NONE
 
 SIZES = (100, 1024, 10240)
+# The value sizes and numbers of connections in the report's first table.
+SUMMARY_CELLS = ((100, 1), (100, 16), (10240, 16))
 # Records of a cell's first try, from which its number is found. Multiples of 8,192, so that every pipeline and connection is full.
 FIRST_RECORDS = {NONE: {100: 204_800, 1024: 40_960, 10240: 8_192}, FSYNC: {100: 40_960, 1024: 8_192, 10240: 8_192}}
 RECORDS_UNIT = 8_192
@@ -45,12 +47,14 @@ def note_machine(out, arguments, peers, missing, root):
         json.dump(notes, file, indent=1)
 
 
-def names(peer, durability):
+def names(peer, durability, summary_only: bool):
     """The cells of one start of a broker, in order. Latency has a start of its own."""
     found = ["start"]
     for size in SIZES:
         for client, all_connections in peer.clients.items():
             for connections in all_connections:
+                if summary_only and (size, connections) not in SUMMARY_CELLS:
+                    continue
                 found.append(f"produce-{client}-{size}-{connections}")
                 if durability == NONE:
                     found.append(f"consume-{client}-{size}-{connections}")
@@ -81,7 +85,7 @@ def measure(out, arguments, peers):
         shift = (repeat - 1) % max(1, len(peers))
         for durability in (NONE, FSYNC):
             for peer in peers[shift:] + peers[:shift]:
-                cells = ["latency"] if is_latency else names(peer, durability)
+                cells = ["latency"] if is_latency else names(peer, durability, arguments.summary)
                 session = Session(out, arguments, repeat, durability, peer, cells)
                 minutes = (time.monotonic() - began) / 60
                 if session.todo and minutes > arguments.minutes:
