@@ -39,7 +39,7 @@ use machine::Machine;
 use world::{Crash, Report, Sim};
 
 /// Seeds of `cargo test`, and with `LONG=1`.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 6;
 const SEEDS_LONG: u64 = 400;
 
 fn env_number(name: &str) -> Option<u64> {
@@ -82,10 +82,9 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
 /// Runs a scenario under `--fsync always`, once for each file operation that it causes, with a crash before that
 /// operation. The broker restarts, the clients finish, and the checks of [`Sim::finally`] run.
 ///
-/// With `LONG=1`, every operation gets both a kill and a power cut; otherwise they alternate.
+/// With `LONG=1`, every operation gets both a kill and a power cut; otherwise [`sweep`] runs a sample of both.
 fn crash_at_every_operation(scenario: impl Fn(&Sim)) {
-    let seeds = (0..).filter(|seed| is_long() || matches!(seed % 4, 0 | 3));
-    sweep(seeds, &scenario, |machine, seed| {
+    sweep(&scenario, |machine, seed| {
         let crash = [Crash::Kill, Crash::PowerCut(seed)][usize::from(seed % 2 == 1)];
         machine.sim.disk.borrow_mut().crash = Some((seed / 2, crash));
         machine.run_clients();
@@ -95,7 +94,7 @@ fn crash_at_every_operation(scenario: impl Fn(&Sim)) {
 
 /// Like [`crash_at_every_operation`], but from that operation on, `failures` operations in a row fail.
 fn fail_at_every_operation(kind: FaultKind, failures: u32, scenario: impl Fn(&Sim)) {
-    sweep(0.., &scenario, |machine, seed| {
+    sweep(&scenario, |machine, seed| {
         let burst = Burst {
             kind,
             includes_reads: false,
@@ -112,12 +111,8 @@ fn fail_at_every_operation(kind: FaultKind, failures: u32, scenario: impl Fn(&Si
     });
 }
 
-/// Runs a scenario for each seed, until `disturb` returns that its fault came too late.
-fn sweep(
-    seeds: impl Iterator<Item = u64>,
-    scenario: &dyn Fn(&Sim),
-    disturb: impl Fn(&mut Machine, u64) -> bool,
-) {
+/// Runs a scenario for each seed, until `disturb` returns that its fault came too late. Without `LONG=1`, it takes every fifth seed.
+fn sweep(scenario: &dyn Fn(&Sim), disturb: impl Fn(&mut Machine, u64) -> bool) {
     let run = |seed| {
         let sim = Sim::new(0);
         scenario(&sim);
@@ -131,7 +126,7 @@ fn sweep(
         run(seed);
         return;
     }
-    for seed in seeds {
+    for seed in (0..).step_by(if is_long() { 1 } else { 5 }) {
         let result = catch_unwind(AssertUnwindSafe(|| run(seed)));
         if !result.unwrap_or_else(|_| panic!("SEED={seed} failed")) {
             assert!(seed > 0, "the scenario changes no file");

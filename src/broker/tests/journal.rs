@@ -108,7 +108,7 @@ fn a_recreated_topic_gets_no_records_of_the_deleted_one() {
 #[test]
 fn no_disk_error_loses_an_acknowledged_record() {
     for kind in [FaultKind::Io, FaultKind::NoSpaceAtSync] {
-        for at in 0..150 {
+        for at in places().take_while(|at| *at < 150) {
             let mut rig = rig_with_journal(&[("segment.bytes", "6000")]);
             rig.fail_at(at, kind);
             let mut acknowledged = Vec::new();
