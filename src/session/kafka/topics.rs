@@ -97,11 +97,11 @@ fn answer_metadata<F: Fs>(
 fn name_in_log<F: Fs>(context: &mut Context<'_, F>) {
     let (host, port) = (&context.client.address.host, context.client.address.port);
     let words = format!(
-        "kafka software={} gets the address {host}:{port}",
+        "told a Kafka client (software={}) to connect to {host}:{port}",
         context.client.software()
     );
     if context.shared.kafka.is_news(&words) {
-        log::info!("{words}; --advertise sets another");
+        log::info!("{words}; --advertise sets another address");
     }
 }
 
