@@ -30,6 +30,15 @@ fn help_begins_with_the_daily_commands_and_leaves_the_flags_to_serve() {
 }
 
 #[test]
+fn the_help_of_run_shows_the_defaults_of_a_temporary_broker() {
+    let (_, help) = offline("help run");
+    for shown in ["[default: 127.0.0.1:0]", "[default: never]"] {
+        assert!(help.contains(shown), "{shown}: {help}");
+    }
+    assert!(!help.contains("./data"), "{help}");
+}
+
+#[test]
 fn a_near_miss_names_the_command_or_flag_that_was_meant() {
     for (line, expected) in [
         ("start", "use `mini-broker serve`"),

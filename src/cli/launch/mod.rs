@@ -33,6 +33,10 @@ use super::{Failure, secrets, serve, usage_line};
 use advertised::HostAndPort;
 use plan::{Origin, Plan, Rank, is_true};
 
+/// The defaults of a temporary broker.
+const TEMPORARY_LISTEN: &str = "127.0.0.1:0";
+const TEMPORARY_FSYNC: &str = "never";
+
 /// Run the broker; this is the default without a subcommand.
 #[derive(Debug, PartialEq, clap::Args)]
 pub(super) struct Launch {
@@ -58,9 +62,16 @@ pub(super) struct Launch {
 
 /// Run a command with a temporary broker, and return its exit code
 ///
-/// The broker is that of `serve --temp`. The command finds it in `KAFKA_BOOTSTRAP_SERVERS`, `SPRING_KAFKA_BOOTSTRAP_SERVERS`,
-/// `MINI_BROKER_CONNECT` and `SCHEMA_REGISTRY_URL`.
+/// The broker is that of `serve --temp`, so --http-writes is on. The command finds it in `KAFKA_BOOTSTRAP_SERVERS`,
+/// `SPRING_KAFKA_BOOTSTRAP_SERVERS`, `MINI_BROKER_CONNECT` and `SCHEMA_REGISTRY_URL`.
 #[derive(Debug, clap::Args)]
+#[command(
+    mut_arg("listen", |arg| arg.default_value(TEMPORARY_LISTEN)),
+    mut_arg("fsync", |arg| arg.default_value(TEMPORARY_FSYNC)),
+    mut_arg("data_dir", |arg| {
+        arg.hide_default_value(true).help("Not allowed: the data is in a temporary directory")
+    })
+)]
 pub(super) struct Run {
     #[command(flatten)]
     pub(super) launch: Launch,
@@ -322,8 +333,8 @@ impl TemporaryData {
         let origin = Origin::new(Rank::Flag, "temporary");
         plan.set("data-dir", [&self.directory.path], &origin);
         let origin = Origin::new(Rank::Image, "temporary");
-        plan.set("listen", ["127.0.0.1:0"], &origin);
-        plan.set("fsync", ["never"], &origin);
+        plan.set("listen", [TEMPORARY_LISTEN], &origin);
+        plan.set("fsync", [TEMPORARY_FSYNC], &origin);
         plan.set("http-writes", ["true"], &origin);
     }
 }
