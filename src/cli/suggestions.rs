@@ -114,6 +114,17 @@ fn for_argument(args: &[OsString], found: &str) -> Option<String> {
         "--port" | "--host" if has_flag("connect") => {
             "`--connect HOST:PORT` names the broker".to_owned()
         }
+        "--data-dir" if has_flag("connect") => {
+            "this command asks a running broker; name it with `--connect HOST:PORT`, or log in with `--connect file:admin/client.conf`".to_owned()
+        }
+        "--data-dir" => {
+            let values = command.get_positionals().filter_map(clap::Arg::get_value_names);
+            let values: Vec<&str> = values.flatten().map(clap::builder::Str::as_str).collect();
+            let path = command.get_bin_name()?;
+            values
+                .contains(&"DIR")
+                .then(|| format!("write `{path} {}`, without a flag", values.join(" ")))?
+        }
         "--topic" | "-t" | "--group" | "--queue" => {
             let noun = found.strip_prefix("--").unwrap_or("topic").to_uppercase();
             let value = command

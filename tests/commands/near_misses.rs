@@ -52,6 +52,14 @@ fn a_near_miss_names_the_command_or_flag_that_was_meant() {
         ("groups xyz", "there are list, describe, "),
         ("--port 1", "`--listen HOST:PORT`"),
         ("status --port 1", "`--connect HOST:PORT`"),
+        (
+            "status --data-dir data",
+            "`--connect file:admin/client.conf`",
+        ),
+        (
+            "restore --data-dir data monday",
+            "write `mini-broker restore COPY DIR`",
+        ),
         ("consume --topic t", "write `mini-broker consume TOPIC"),
         (
             "groups describe --group g",
