@@ -62,7 +62,7 @@ impl From<Error> for Failure {
         match &error {
             Error::Usage(message) => Self::Usage(message.clone()),
             // As on the command line of `serve`.
-            _ if error.is_refusal(ErrorCode::InvalidConfig) => Self::Usage(error.to_string()),
+            _ if error.is_refusal(ErrorCode::InvalidConfig) => Self::Usage(with_cli_advice(&error)),
             Error::Refused(refusal) => Self::Failed(advised(refusal)),
             Error::Connect { .. } if error.is_retryable() => Self::Failed(format!(
                 "{error}; start a broker with `mini-broker serve`, or give its address with --connect"
@@ -140,13 +140,12 @@ fn with_command(message: &str) -> String {
 
 /// Splits the text of an `ERR` line into the fact and its advice to send a verb of the line protocol. The advice may be empty.
 fn split_verb_advice(message: &str) -> (&str, &str) {
-    const ADVICE: [&str; 10] = [
+    const ADVICE: [&str; 9] = [
         "; ALTER ",
         "; CONSUME ",
         "; CREATE ",
         "; DESCRIBE ",
         "; FORGET ",
-        "; QUEUE ",
         "; SEGMENTS ",
         "; TOPICS ",
         "; use TAIL ",

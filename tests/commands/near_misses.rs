@@ -95,6 +95,17 @@ fn a_misspelt_topic_or_group_gets_the_similar_name() {
 }
 
 #[test]
+fn a_misspelt_queue_config_gets_the_valid_names() {
+    let broker = Broker::start();
+    let config = "--config=share.delivery.count.limt=3";
+    let result = run(&broker, &["queues", "alter", "q", config]);
+    assert!(
+        result.code == 2 && result.err.contains("share.delivery.count.limit"),
+        "{result:?}"
+    );
+}
+
+#[test]
 fn queues_delete_deletes_a_queue_and_spares_a_consumer_group() {
     let broker = Broker::start();
     run(&broker, &["shell", "PUT t a", "COMMIT g t 0"]).good();

@@ -53,12 +53,15 @@ impl<F: Fs> Caller<'_, F> {
             return Err(invalid_request(message));
         }
         let known = broker.groups.configs.settings(queue);
-        let is_valid =
-            |name| is_queue_config(name) && known.iter().any(|setting| setting.name == name);
-        if let Some((config, _)) = changes.iter().find(|change| !is_valid(change.0)) {
-            let message = format!("'{}' is not a config of queues", quoted(config.as_bytes()));
-            return Err(RequestError::new(ErrorCode::InvalidConfig, message)
-                .with_advice("; QUEUE without changes lists them"));
+        let names = known.iter().map(|setting| setting.name);
+        let names: Vec<&str> = names.filter(|name| is_queue_config(name)).collect();
+        if let Some((config, _)) = changes.iter().find(|change| !names.contains(&change.0)) {
+            let message = format!(
+                "'{}' is not a config of queues; there are {}",
+                quoted(config.as_bytes()),
+                names.join(", ")
+            );
+            return Err(RequestError::new(ErrorCode::InvalidConfig, message));
         }
         if !changes.is_empty() {
             self.alter_group_configs(queue, changes, false)?;
