@@ -276,7 +276,7 @@ impl Replaying {
         let dead_letters = args.dead_letter.clone().or(info.config(DEAD_LETTER_TOPIC));
         let Some(dead_letters) = dead_letters.filter(|topic| !topic.is_empty()) else {
             return Err(Failure::Failed(format!(
-                "queue '{name}' has no dead-letter topic; `consume --queue --dead-letter TOPIC` sets one"
+                "queue '{name}' has no dead-letter topic; `consume --queue --dead-letter TOPIC` sets one for jobs that fail from then on, and `groups reset` runs earlier jobs again"
             )));
         };
         let sources = info

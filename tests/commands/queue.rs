@@ -106,6 +106,22 @@ fn any_key_and_value_reach_the_command_as_data() {
 }
 
 #[test]
+fn a_worker_says_whether_a_rejected_job_is_discarded() {
+    let broker = with_jobs("a\nb\n");
+    let reject = |flags: &[&str]| {
+        let args = [&["--exec", "exit 65", "--count", "1"], flags].concat();
+        ended(worker(&broker, &args)).err
+    };
+    let without_topic = reject(&[]);
+    assert!(
+        without_topic.contains("rejected and discarded"),
+        "{without_topic}"
+    );
+    let with_topic = reject(&["--dead-letter", "dead"]);
+    assert!(with_topic.contains("; rejected\n"), "{with_topic}");
+}
+
+#[test]
 fn failed_jobs_are_retried_and_then_become_dead_letters() {
     let broker = with_jobs("exit 65\nkill -9 $$\n[ $MINI_BROKER_DELIVERY = 2 ]\n");
     ask(&broker, "QUEUE q share.delivery.count.limit=2");

@@ -204,7 +204,7 @@ fn uncommitted_reads(partition: &Partition<'_>) -> Option<String> {
 fn queue_start(partition: &Partition<'_>) -> Option<String> {
     let before = distance(partition.earliest, partition.jobs?.start);
     (before > 0).then(|| format!(
-        "{partition} has {} before the queue's position: finished, or older than its first fetch. Kafka's share consumers skip those unless the group has share.auto.offset.reset=earliest.",
+        "{partition} has {} before the queue's position: accepted, given up, or older than its first fetch. Kafka's share consumers skip older records unless the group has share.auto.offset.reset=earliest.",
         counted(before, "record")
     ))
 }

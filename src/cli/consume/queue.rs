@@ -67,6 +67,8 @@ struct Worker<'a, 'r> {
     lock: Duration,
     may_renew: bool,
     delivery_limit: u32,
+    /// As of the last failed job.
+    has_dead_letter_topic: bool,
     renewed_at: Instant,
     hasher: RandomState,
     /// The lease is `None` after the lock was lost.
@@ -145,6 +147,7 @@ impl Run<'_> {
             lock,
             may_renew: info.config(RENEW_CONFIG).unwrap_or(true),
             delivery_limit: info.config(LIMIT_CONFIG).unwrap_or(u32::MAX),
+            has_dead_letter_topic: false,
             renewed_at: Instant::now(),
             hasher: RandomState::new(),
             running: BTreeMap::new(),
@@ -520,6 +523,17 @@ impl Worker<'_, '_> {
     /// Rejects records after their last delivery: a release would give them up too, but their dead letters would lack the reason.
     /// A failure while the worker stops is not the record's fault: a service manager signals the jobs too.
     fn classify_failures(&mut self) -> Result<(), Error> {
+        let may_give_up = |(.., outcome): &(_, _, Outcome)| match outcome {
+            Outcome::Failed(_) => self.result.is_none(),
+            _ => matches!(outcome, Outcome::Rejected(_)),
+        };
+        if self.unacknowledged.iter().any(may_give_up) {
+            // An operator may change the configs during an outage.
+            let info = self.admin.queue(self.queue, "")?;
+            self.delivery_limit = info.config(LIMIT_CONFIG).unwrap_or(u32::MAX);
+            let topic = info.config::<String>(DEAD_LETTER_TOPIC);
+            self.has_dead_letter_topic = topic.is_some_and(|topic| !topic.is_empty());
+        }
         for (_, Lease { delivery, .. }, outcome) in &mut self.unacknowledged {
             let Outcome::Failed(failure) = outcome else {
                 continue;
@@ -532,9 +546,6 @@ impl Worker<'_, '_> {
                 *outcome = Outcome::Interrupted;
                 continue;
             }
-            // An operator may raise the limit during an outage.
-            let info = self.admin.queue(self.queue, "")?;
-            self.delivery_limit = info.config(LIMIT_CONFIG).unwrap_or(u32::MAX);
             if *delivery >= self.delivery_limit {
                 failure.reason = format!("{} in delivery {delivery}, the last", failure.reason);
                 *outcome = Outcome::Rejected(std::mem::take(failure));
@@ -546,7 +557,13 @@ impl Worker<'_, '_> {
     fn acknowledged(&mut self, id: JobId, delivery: u32, outcome: &Outcome) {
         let message = match outcome {
             Outcome::Done | Outcome::Interrupted => return,
-            Outcome::Rejected(failure) => format!("{}; rejected", failure.reason),
+            Outcome::Rejected(failure) if self.has_dead_letter_topic => {
+                format!("{}; rejected", failure.reason)
+            }
+            Outcome::Rejected(failure) => format!(
+                "{}; rejected and discarded, because the queue has no dead-letter topic (see --dead-letter)",
+                failure.reason
+            ),
             Outcome::Failed(JobFailure { reason, .. }) => format!(
                 "{reason}; retrying in {} s",
                 retry_delay(delivery).as_secs()
