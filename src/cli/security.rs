@@ -116,6 +116,19 @@ impl Store {
         }
     }
 
+    /// The warning for a directory that the first change will create, because its name may be mistyped. Print it last, where it is seen.
+    pub(super) fn warning_if_new(&self) -> Option<String> {
+        let dir: &Path = match self {
+            Self::New(dir) => dir,
+            Self::Stopped(data_dir, _) if data_dir.identity().is_none() => data_dir.root(),
+            Self::Stopped(..) | Self::Running(_) => return None,
+        };
+        Some(format!(
+            "mini-broker: warning: created the new data directory {}; this does not protect a broker that uses another",
+            dir.display()
+        ))
+    }
+
     /// The users and ACLs.
     pub(super) fn policy(&mut self) -> Result<Policy, Failure> {
         match self {
@@ -147,10 +160,6 @@ impl Store {
             Self::Stopped(data_dir, handle) => as_owner(handle, || {
                 if data_dir.identity().is_none() {
                     data_dir.begin().map_err(failed)?;
-                    super::say(&format!(
-                        "mini-broker: created the new data directory {}; this does not protect a broker that uses another",
-                        data_dir.root().display()
-                    ));
                 }
                 policy_store::save(&mut policy, data_dir).map_err(|error| failed(error.message))
             })?,

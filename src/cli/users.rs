@@ -146,12 +146,16 @@ impl Account {
         let changes = changes(&password)?;
         let mut store = self.location.open()?;
         let files = self.client_files()?;
+        let warning = store.warning_if_new();
         store.apply(&changes)?;
         if !self.password_stdin {
             io::Write::write_all(&mut super::stdio::stdout(), format!("{password}\n").as_bytes()).map_err(|error| failed(format!("the password was set but cannot be printed: {error}; set another with `mini-broker users password`")))?;
         }
         if let Some(files) = files {
             super::say(&files.write(&self.name, &password)?);
+        }
+        if let Some(warning) = warning {
+            super::say(&warning);
         }
         Ok(())
     }

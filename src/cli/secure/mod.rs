@@ -78,10 +78,14 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
     // The files come first: they are the only copy of the password.
     let password = new_password()?;
     let usage = ClientFiles::prepare(&args.out, &endpoint_of(dir)?)?.write(ADMIN, &password)?;
+    let warning = store.warning_if_new();
     store.apply(&new_user(ADMIN, true, &password)?)?;
     report(&format!(
         "Added the user {ADMIN}; clients must now log in.\n{usage}"
     ));
+    if let Some(warning) = warning {
+        super::say(&warning);
+    }
     Ok(())
 }
 

@@ -245,10 +245,9 @@ fn a_mistyped_data_directory_is_refused_or_reported_as_new() {
         ("mb secure --data-dir a", false),
         ("mkdir b; mb users add ann --admin --data-dir b", true),
     ] {
-        assert_eq!(
-            succeeds(dir, script).contains("created the new data directory"),
-            is_new
-        );
+        let output = succeeds(dir, &format!("exec 2>&1; {script}"));
+        let last_line = output.lines().last().unwrap();
+        assert_eq!(last_line.contains("created the new data directory"), is_new);
     }
 }
 
