@@ -182,8 +182,13 @@ pub(super) fn choose_directory(plan: &mut Plan) {
         && !is_on_volume(&directory, &mountinfo())
         && !directory.starts_with(VOLUME)
     {
+        let mut mounted = on_volumes(&mountinfo()).into_iter();
+        let advice = match mounted.find(|volume| !is_kafkas(Path::new(volume))) {
+            Some(volume) => format!("to use the volume at {volume}, set DATA_DIR={volume}"),
+            None => "to keep them, mount a volume there".to_owned(),
+        };
         plan.warnings.push(format!(
-            "{} is on no volume, so its records end with the container",
+            "{} is on no volume, so its records end with the container; {advice}",
             directory.display()
         ));
     }
