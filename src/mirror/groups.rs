@@ -14,6 +14,9 @@ use crate::protocol::wire::messages::groups::ListGroupsRequest;
 use crate::protocol::wire::messages::offsets::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetFetchRequest,
 };
+use crate::protocol::wire::messages::share_groups::{
+    DescribeShareGroupOffsetsRequest, OffsetsQuery,
+};
 
 /// Offsets with their metadata.
 pub(super) type Commits = BTreeMap<Partition, (i64, String)>;
@@ -61,6 +64,7 @@ impl Session<'_> {
 
     /// Reports each group that would not continue at the same records on the target, and warns of those that may not.
     pub(super) fn verify_groups(&mut self) -> Result<()> {
+        self.warn_of_unfinished_jobs()?;
         let (_, targets) = self.partitions();
         let starts = self.target.offsets(&targets, Bound::Start)?;
         let starts: BTreeMap<_, _> = targets.iter().cloned().zip(starts).collect();
@@ -83,6 +87,29 @@ impl Session<'_> {
             }
             Ok(())
         })
+    }
+
+    /// The state of a share group is not copied, so a move would drop its backlog.
+    fn warn_of_unfinished_jobs(&mut self) -> Result<()> {
+        let mut groups = self.source.groups()?;
+        groups.retain(|_, kind| *kind == GroupKind::Share);
+        for group in groups.keys() {
+            let lags = match self.source.share_lags(group) {
+                Err(Error::Fatal(message)) => {
+                    self.state.warn_once(message);
+                    continue;
+                }
+                result => result?,
+            };
+            let copied = lags.iter().filter(|(at, _)| self.cursors.contains_key(*at));
+            let lag: u64 = copied.map(|(_, lag)| *lag).sum();
+            if lag > 0 {
+                self.state.warn_once(format!(
+                    "share group {group:?} has unfinished records on {SOURCE} ({lag} in all), and share consumers on the target start at the end by default. Finish the jobs on {SOURCE}, or set the group's share.auto.offset.reset=earliest on the target, which also repeats finished jobs"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// `visit` gets each source group's positions as target offsets, and what its name is on the target.
@@ -260,6 +287,29 @@ impl Cluster {
             }
         }
         Ok(commits)
+    }
+
+    /// The number of unfinished records in each partition of a share group. Older versions of Kafka report none.
+    fn share_lags(&mut self, group: &str) -> Result<BTreeMap<Partition, u64>> {
+        let action = format!("read the lag of share group {group:?} on {}", self.side);
+        let query = OffsetsQuery {
+            group_id: group,
+            topics: None,
+        };
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: vec![query],
+        };
+        let mut lags = BTreeMap::new();
+        for offsets in self.coordinator(group)?.call(&request)?.groups {
+            check(offsets.error_code, offsets.error_message, &action)?;
+            for topic in offsets.topics {
+                for result in topic.partitions {
+                    let partition = Partition::new(topic.topic_name, result.partition_index);
+                    lags.insert(partition, u64::try_from(result.lag).unwrap_or_default());
+                }
+            }
+        }
+        Ok(lags)
     }
 
     /// Returns false if the group has members.

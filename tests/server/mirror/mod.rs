@@ -424,6 +424,17 @@ fn share_groups_on_either_side_are_skipped_and_named() {
 }
 
 #[test]
+fn the_end_of_a_move_counts_the_unfinished_jobs_of_a_queue() {
+    let pair = Pair::start();
+    run(&pair.source, "consume t --queue jobs --count 2");
+    for flag in ["--finish", "--verify"] {
+        let mut mirror = pair.mirror(&format!("--groups {flag}"));
+        mirror.wait_for_message("\"jobs\" has unfinished records on the source (3 in all)");
+        mirror.output(0);
+    }
+}
+
+#[test]
 fn a_request_may_arrive_after_its_records_were_reported_as_deleted() {
     let pair = Pair::start();
     let all = run(&pair.source, "consume t") + "value-5\n";
