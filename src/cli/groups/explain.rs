@@ -90,7 +90,7 @@ fn render(diagnosis: &Value) -> String {
 
 fn overview(facts: &Value) -> String {
     if facts.get("state").is_some_and(|state| state == "dead") {
-        return "The group does not exist: it has no members and no committed offsets.".to_owned();
+        return "The group has no members and no committed offsets, so `groups list` does not show it.".to_owned();
     }
     let labelled = |object, key| Some(format!("{key} {}", cell(object, key)?));
     let isolation = list(facts, "partitions")
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_group_that_nobody_has_joined_is_not_called_dead() {
         let text = |state| overview(&json!({"type": "simple", "state": state, "lag": 0}));
-        assert!(text("dead").starts_with("The group does not exist"));
+        assert!(text("dead").starts_with("The group has no members"));
         assert_eq!(text("empty"), "type simple, state empty, lag 0");
     }
 }
