@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use crate::harness::{BINARY, Client, Server};
+use crate::harness::{BINARY, Client, Server, rounds};
 
 fn start(args: &[&str]) -> (tempfile::TempDir, Server) {
     let dir = tempfile::tempdir().unwrap();
@@ -272,7 +272,8 @@ fn whoever_starts_with_few_descriptors_serves_somebody() {
 
 #[test]
 fn a_start_after_a_kill_needs_no_more_descriptors_than_the_broker_had() {
-    for descriptors in [24, 32, 64, 256] {
+    let limits = usize::try_from(rounds(4)).unwrap();
+    for descriptors in [24, 32, 64, 256].into_iter().take(limits) {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let start = || Server::start_with_descriptors(&data, descriptors, &["--fsync", "never"]);
@@ -317,7 +318,8 @@ fn partitions_at_rest_need_no_descriptor() {
         }
         // All in one turn, and clients that need descriptors as well.
         let clients: Vec<Client> = (0..40).map(|_| server.client()).collect();
-        for mut other in clients {
+        let bursts = rounds(40);
+        for (mut other, _) in clients.into_iter().zip(0..bursts) {
             assert_eq!(other.ask("PING"), "OK PONG");
             let puts: Vec<String> = (0..300).map(|n| format!("PUT t/{n} more\n")).collect();
             client.send(puts.concat());
@@ -328,9 +330,10 @@ fn partitions_at_rest_need_no_descriptor() {
         server.kill();
         let server = start();
         let mut client = server.client();
+        let end = 3 + bursts;
         for n in 0..300 {
             let (head, _) = client.list(&format!("READ t/{n} 0"));
-            assert_eq!(head, "OK 43 43 43", "{fsync} {n}");
+            assert_eq!(head, format!("OK {end} {end} {end}"), "{fsync} {n}");
         }
         assert_eq!(server.stop().code(), Some(0));
         let verified = Command::new(BINARY).arg("verify").arg(&data).output();
@@ -338,7 +341,8 @@ fn partitions_at_rest_need_no_descriptor() {
         let server = start();
         let log = server.log();
         assert!(log.contains("partitions=300 clean=true"), "{log}");
-        assert_eq!(server.client().ask("PUT t/299 last"), "OK 299 43");
+        let answer = server.client().ask("PUT t/299 last");
+        assert_eq!(answer, format!("OK 299 {end}"));
     }
 }
 
