@@ -116,9 +116,9 @@ pub use auth::fuzz::fuzz_security;
 #[doc(hidden)]
 pub use format::batch::message_set::fuzz::fuzz_message_set;
 
-/// The examples of docs/rust.md, run with those of the code.
+/// The examples of docs/guides/rust.md, run with those of the code.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/rust.md")]
+#[doc = include_str!("../docs/guides/rust.md")]
 pub struct ClientPage;
 
 #[cfg(test)]

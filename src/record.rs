@@ -20,7 +20,7 @@ pub struct Record<'a> {
     pub key: Option<&'a [u8]>,
     /// `None` is null: a tombstone where the topic is compacted.
     pub value: Option<&'a [u8]>,
-    /// Headers in the record layout's own encoding (docs/format.md), checked with
+    /// Headers in the record layout's own encoding (docs/internals/format.md), checked with
     /// [`crate::format::check_headers`]; empty where there are none (never a count of 0).
     pub headers: &'a [u8],
 }

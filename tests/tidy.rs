@@ -598,7 +598,7 @@ fn every_config_is_documented() {
 
 #[test]
 fn every_verb_and_error_code_is_documented() {
-    let page = fs::read_to_string(root().join("docs/protocol.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/protocol.md")).unwrap();
     let api = fs::read_to_string(root().join("src/api/mod.rs")).unwrap();
     let codes = api
         .lines()
@@ -608,5 +608,8 @@ fn every_verb_and_error_code_is_documented() {
         .filter(|code| !page.contains(code))
         .map(ToOwned::to_owned)
         .collect();
-    assert_none("error codes that docs/protocol.md does not name", &missing);
+    assert_none(
+        "error codes that docs/reference/protocol.md does not name",
+        &missing,
+    );
 }

@@ -1,4 +1,4 @@
-//! Changes as text. The security file and the `SECURITY` verb share this form; docs/format.md describes it.
+//! Changes as text. The security file and the `SECURITY` verb share this form; docs/internals/format.md describes it.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,6 +1,6 @@
 //! A program's side of the line protocol: a producer, a consumer and an administrator, over blocking sockets.
 //!
-//! Nothing here needs an async runtime. A [`Producer`] has two threads of its own; a [`Consumer`] and an [`Admin`] have none. docs/rust.md is
+//! Nothing here needs an async runtime. A [`Producer`] has two threads of its own; a [`Consumer`] and an [`Admin`] have none. docs/guides/rust.md is
 //! the guide; [`crate::testing::Broker`] is a broker for a program's own tests.
 //!
 //! ```

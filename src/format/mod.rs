@@ -1,7 +1,7 @@
 //! Record layouts: the bytes of one stored entry, for reader and writer alike.
 //!
 //! A layout belongs to a segment. The engine knows an entry only by its [`EntryHead`]. In layouts 1 and 2 an entry is one record; in
-//! layout 3 it is a batch of them. [`Content`] has the records of either. docs/format.md has the byte tables and examples.
+//! layout 3 it is a batch of them. [`Content`] has the records of either. docs/internals/format.md has the byte tables and examples.
 //!
 //! Decoding tells apart what is cut short ([`DecodeError::Incomplete`]) from what cannot be an entry
 //! ([`DecodeError::Corrupt`]), never panics, and allocates nothing: it borrows.

@@ -67,7 +67,7 @@ fn corrupt_checkpoint(sim: &Sim) {
     let (name, text) = match sim.random(0..3) {
         0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),
         1 => {
-            // Without this file, an unwritten sector counts as damage: see docs/format.md#damage-together-with-a-crash.
+            // Without this file, an unwritten sector counts as damage: see docs/internals/format.md#damage-together-with-a-crash.
             if sim.disk.borrow().may_have_holes {
                 return;
             }
@@ -191,7 +191,7 @@ fn corrupt_journal_length(sim: &Sim) {
         let digits = journal[at..at + len].iter();
         digits.fold(0, |number, digit| number << 8 | usize::from(*digit))
     };
-    // docs/format.md has the layout.
+    // docs/internals/format.md has the layout.
     let (mut at, mut redundant) = (0, Vec::new());
     while at + 57 < journal.len() && journal[at..at + 8] == journal[..8] {
         let (data_at, end) = (at + 57 + number(at + 56, 1), at + 12 + number(at + 8, 4));

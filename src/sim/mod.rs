@@ -1,5 +1,5 @@
 //! A deterministic simulation of the whole broker: the real `Server::turn` over in-memory
-//! connections, a faulty disk and a manual clock. docs/testing.md says how to run it.
+//! connections, a faulty disk and a manual clock. docs/internals/testing.md says how to run it.
 //!
 //! A workload is one file in `workloads/` with clients, which are async tasks, and a checker that sees only their
 //! requests and responses. A run has three phases:

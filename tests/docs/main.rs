@@ -58,7 +58,10 @@ fn every_hex_example_is_what_the_code_writes_and_reads() {
             examples += 1;
         }
     }
-    assert!(examples >= 7, "docs/format.md has lost its examples");
+    assert!(
+        examples >= 7,
+        "docs/internals/format.md has lost its examples"
+    );
 }
 
 #[test]
@@ -98,7 +101,7 @@ fn every_name_of_stats_is_explained() {
     let server = harness::Server::start(&directory.path().join("data"), &[]);
     let (_, rows) = server.client().list("STATS");
     assert!(rows.len() > 20);
-    let page = include_str!("../../docs/protocol.md");
+    let page = include_str!("../../docs/reference/protocol.md");
     for row in rows {
         let name = row.split('\t').next().unwrap();
         assert!(page.contains(&format!("`{name}`")), "{name}");

@@ -16,7 +16,7 @@ from differential import codec, compare
 from differential.side import TRANSIENT
 
 NOW = int(time.time() * 1000)
-# Intended differences, by their row in docs/kafka-differences.md.
+# Intended differences, by their row in docs/reference/kafka-differences.md.
 KNOWN = {
     "Message set whose last message is truncated": r"truncated, Produce \S+ErrorCode: NONE / CORRUPT_MESSAGE",
     "`ListOffsets` 0": r"by time, ListOffsets 0\S+OldStyleOffsets: present / \[0\]",
@@ -130,9 +130,9 @@ def responses(address):
 
 
 def compare_versions():
-    page = pathlib.Path(broker.ROOT, "docs", "kafka-differences.md").read_text(encoding="utf-8")
+    page = pathlib.Path(broker.ROOT, "docs", "reference", "kafka-differences.md").read_text(encoding="utf-8")
     undocumented = [row for row in KNOWN if f"\n| {row} |" not in page]
-    assert not undocumented, f"docs/kafka-differences.md lacks the rows {undocumented}"
+    assert not undocumented, f"docs/reference/kafka-differences.md lacks the rows {undocumented}"
     with (
         tempfile.TemporaryDirectory() as directory,
         cluster.Kafka(directory, jars=installs.kafka_3_jars) as kafka,

@@ -1,4 +1,4 @@
-# Alert rules for mini-broker. docs/operations.md tells how to use them. The job is called mini-broker.
+# Alert rules for mini-broker. docs/guides/monitoring.md tells how to use them. The job is called mini-broker.
 groups:
   - name: mini-broker
     rules:

@@ -1,7 +1,7 @@
 //! The broker's part of `mini-broker backup`, which needs no address, login or write access.
 //!
 //! A backup locks the directory `topics`. The broker then writes the ends of all logs, as they are in one turn, to the file [`BACKUP_ENDS`]. While that
-//! file exists, it changes nothing below these ends: retention, compaction and producer snapshots pause. docs/format.md describes the lines.
+//! file exists, it changes nothing below these ends: retention, compaction and producer snapshots pause. docs/internals/format.md describes the lines.
 
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The line protocol: what a person types into nc, and a program pipelines (docs/protocol.md).
+//! The line protocol: what a person types into nc, and a program pipelines (docs/reference/protocol.md).
 //!
 //! One request is one line, save that PRODUCE and BATCH have counted bytes behind theirs. [`LineCodec`] looks for the
 //! LF once, remembers how far it looked, and builds a request that borrows from the input when all of it is there; nothing is

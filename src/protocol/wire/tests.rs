@@ -288,7 +288,10 @@ fn the_released_decoder_accepts_exactly_the_versions_that_it_advertises() {
 
 #[test]
 fn every_api_is_documented_with_its_versions() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/kafka-differences.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/docs/reference/kafka-differences.md"
+    );
     let page = std::fs::read_to_string(path).unwrap();
     for api in APIS {
         let row = match (api.served_from, *api.advertised.end()) {

@@ -3,7 +3,7 @@
 //! A start calls, in this order: [`DataDir::lock`] (changes nothing but that the directory and LOCK exist) and whatever else may fail
 //! (the listeners; before it where [`DataDir::is_claimed`] says no), [`DataDir::begin`] (takes the clean-shutdown marker away before anything is written), [`DataDir::load_topics`]
 //! (finishes what it finds half done), [`DataDir::ensure_spare`], and opens the logs. A stop calls
-//! [`DataDir::write_clean_marker`] last. docs/format.md has the files.
+//! [`DataDir::write_clean_marker`] last. docs/internals/format.md has the files.
 //!
 //! A text file is replaced whole or not at all, so one that cannot be read is damage from outside: a checkpoint then counts as
 //! absent (its lower values are always true), a topic's file leaves its directories to be named as strangers, and only broker.properties

@@ -1,4 +1,4 @@
-//! The files by which `backup`, `restore` and the broker know of each other. docs/format.md describes them.
+//! The files by which `backup`, `restore` and the broker know of each other. docs/internals/format.md describes them.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! The bytes of a journal file. docs/format.md has the layout.
+//! The bytes of a journal file. docs/internals/format.md has the layout.
 
 use crate::storage::data_dir::TopicUuid;
 

@@ -1,6 +1,6 @@
 //! Opening a log. After an orderly stop that takes the same time for any size; otherwise everything that may not be durable is scanned.
 //!
-//! docs/format.md, "Start-up and recovery", has the rules. In short: nothing below the recovery point is read; beyond it every entry is checked. A torn end
+//! docs/internals/format.md, "Start-up and recovery", has the rules. In short: nothing below the recovery point is read; beyond it every entry is checked. A torn end
 //! is copied to a `.torn` file and cut off, and so is everything from an unwritten sector on. Damage anywhere else stays and is named in the log. The next offset never
 //! goes back over a durable record.
 

@@ -214,10 +214,10 @@ fn alerts_dashboard_and_manual_name_metrics_that_there_are() {
         );
     }
     // There a name may stand for all that begin with it.
-    let manual = read("operations.md");
+    let manual = read("guides/monitoring.md");
     for name in names_in(&manual) {
         let is_known = known.iter().any(|known| known.starts_with(name));
-        assert!(is_known, "operations.md names {name}, and no scrape has it");
+        assert!(is_known, "monitoring.md names {name}, and no scrape has it");
     }
     let dashboard: serde_json::Value =
         serde_json::from_str(&read("deploy/monitoring/dashboard.json")).unwrap();

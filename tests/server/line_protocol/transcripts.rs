@@ -184,23 +184,23 @@ fn help_lists_every_verb() {
 
 #[test]
 fn docs_show_every_verb_with_its_usage() {
-    let docs = std::fs::read_to_string("docs/protocol.md").unwrap();
+    let docs = std::fs::read_to_string("docs/reference/protocol.md").unwrap();
     for verb in verbs::VERBS {
         assert!(
             docs.contains(verb.usage),
-            "docs/protocol.md lacks: {}",
+            "docs/reference/protocol.md lacks: {}",
             verb.usage
         );
         assert!(
             docs.contains(verb.reply),
-            "docs/protocol.md lacks the reply of {}: {}",
+            "docs/reference/protocol.md lacks the reply of {}: {}",
             verb.name,
             verb.reply
         );
         let example = format!("> {}", verb.name);
         assert!(
             docs.contains(&example),
-            "docs/protocol.md lacks an example of {}",
+            "docs/reference/protocol.md lacks an example of {}",
             verb.name
         );
     }
