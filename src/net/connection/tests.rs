@@ -14,12 +14,13 @@ use super::*;
 use crate::api::{ConnectionId, Now};
 use crate::broker::{Broker, Settings};
 use crate::clock::ManualClock;
+use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 use crate::net::socket::Socket;
 use crate::protocol::line::{Limits, LineCodec};
 
 /// A connection whose socket may have bytes, and its peer.
-fn pair() -> (Connection<MemFs, Socket>, StdUnixStream) {
+fn pair() -> (Connection<FaultFs<MemFs>, Socket>, StdUnixStream) {
     let (ours, peer) = StdUnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     let mut connection = connection(Socket::Unix(mio::net::UnixStream::from_std(ours)));
@@ -27,7 +28,7 @@ fn pair() -> (Connection<MemFs, Socket>, StdUnixStream) {
     (connection, peer)
 }
 
-fn connection(socket: Socket) -> Connection<MemFs, Socket> {
+fn connection(socket: Socket) -> Connection<FaultFs<MemFs>, Socket> {
     let session = Session::new(ConnectionId(1), "peer".into(), None, 1 << 20);
     Connection::new(socket, Peer::Unix(Path::new("/s").into()), session)
 }
@@ -88,7 +89,7 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
 fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
     let clock = ManualClock::default();
     let settings = Settings::new("/data");
-    let mut broker = Broker::open(MemFs::new(), settings, &clock, || Ok(())).unwrap();
+    let mut broker = Broker::open(FaultFs::new(MemFs::new()), settings, &clock, || Ok(())).unwrap();
     for is_ended in [false, true] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let peer = RawSocket::new(Domain::IPV4, Type::STREAM, None).unwrap();
@@ -121,7 +122,7 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         connection.end(Duration::ZERO);
 
         let mut buffer = ReadBuffer::new();
-        let mut look = |connection: &mut Connection<MemFs, Socket>, wait| {
+        let mut look = |connection: &mut Connection<FaultFs<MemFs>, Socket>, wait| {
             poll.poll(&mut events, Some(wait)).unwrap();
             events
                 .iter()
@@ -148,6 +149,6 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
 
 #[test]
 fn an_idle_connection_takes_less_than_a_kibibyte() {
-    let own = size_of::<Connection<MemFs, Socket>>() + size_of::<LineCodec>();
+    let own = size_of::<Connection<FaultFs<MemFs>, Socket>>() + size_of::<LineCodec>();
     assert!(own < 704, "{own} bytes");
 }

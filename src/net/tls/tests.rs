@@ -16,6 +16,7 @@ use crate::api::{ConnectionId, Now};
 use crate::auth::{Change, Principal};
 use crate::broker::{Broker, Identity, Settings};
 use crate::clock::ManualClock;
+use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 use crate::net::server::{Limits, Server};
 use crate::net::socket::Peer;
@@ -76,7 +77,7 @@ struct Client {
 }
 
 struct World {
-    server: Server<MemFs, Wire>,
+    server: Server<FaultFs<MemFs>, Wire>,
     dir: TempDir,
     now: Now,
 }
@@ -89,7 +90,13 @@ impl World {
         std::fs::write(&path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
         let files = IdentityFiles::open(dir.path(), Some((path.clone(), path)), None).unwrap();
         let clock = ManualClock::default();
-        let broker = Broker::open(MemFs::new(), Settings::new("/data"), &clock, || Ok(())).unwrap();
+        let broker = Broker::open(
+            FaultFs::new(MemFs::new()),
+            Settings::new("/data"),
+            &clock,
+            || Ok(()),
+        )
+        .unwrap();
         let limits = Limits {
             max_connections: 1000,
             max_backlog_bytes: 4 << 20,

@@ -10,22 +10,23 @@ use super::*;
 use crate::api::Now;
 use crate::broker::{Broker, Settings};
 use crate::clock::ManualClock;
+use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 
 /// A session, and the loop around it by hand.
 struct Bench {
-    broker: Broker<MemFs>,
+    broker: Broker<FaultFs<MemFs>>,
     clock: ManualClock,
     shared: Shared,
     buffer: ReadBuffer,
-    session: Session<MemFs>,
+    session: Session<FaultFs<MemFs>>,
 }
 
 impl Bench {
     fn new(backlog_bytes_max: u64) -> Self {
         let clock = ManualClock::new(Now::default());
         let settings = Settings::new("/data");
-        let broker = Broker::open(MemFs::new(), settings, &clock, || Ok(())).unwrap();
+        let broker = Broker::open(FaultFs::new(MemFs::new()), settings, &clock, || Ok(())).unwrap();
 
         Self {
             broker,
@@ -38,7 +39,7 @@ impl Bench {
 
     fn turn(
         &mut self,
-        work: impl FnOnce(&mut Session<MemFs>, &mut ReadBuffer, &mut Turn<'_, MemFs>),
+        work: impl FnOnce(&mut Session<FaultFs<MemFs>>, &mut ReadBuffer, &mut Turn<'_, FaultFs<MemFs>>),
     ) {
         let mut turn = Turn {
             gate: self.broker.gate(self.clock.now()),

@@ -10,6 +10,7 @@ use super::*;
 use crate::api::{Now, Payload, Request, Stretch, Target};
 use crate::broker::{Broker, Settings};
 use crate::clock::{Clock, ManualClock};
+use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 use crate::net::socket::{Peer, Socket};
 use crate::protocol::line::Limits;
@@ -17,7 +18,7 @@ use crate::protocol::line::Limits;
 use crate::session::input::ReadBuffer;
 
 /// A broker with a topic `t` of two partitions, and its clock. Compaction has left nothing of the three records of the first; the second has five.
-fn with_a_gap() -> (Broker<MemFs>, ManualClock) {
+fn with_a_gap() -> (Broker<FaultFs<MemFs>>, ManualClock) {
     let clock = ManualClock::new(Now::default());
     let configs = [
         ("segment.ms", "1"),
@@ -30,7 +31,7 @@ fn with_a_gap() -> (Broker<MemFs>, ManualClock) {
             .to_vec(),
         ..Settings::new("/data")
     };
-    let mut broker = Broker::open(MemFs::new(), settings, &clock, || Ok(())).unwrap();
+    let mut broker = Broker::open(FaultFs::new(MemFs::new()), settings, &clock, || Ok(())).unwrap();
     let create = Request::Create {
         topic: b"t",
         partitions: Some(2),

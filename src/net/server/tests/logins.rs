@@ -15,7 +15,7 @@ fn protected() -> Rig {
     data_dir.begin().unwrap();
     crate::broker::policy_store::save(&mut policy, &data_dir).unwrap();
     drop(data_dir);
-    Rig::on(files, Settings::new("/data"))
+    Rig::on(FaultFs::new(files), Settings::new("/data"))
 }
 
 fn unread(rig: &mut Rig, input: &[u8]) -> Client {

@@ -31,6 +31,7 @@ use super::*;
 use crate::broker::Settings;
 use crate::clock::ManualClock;
 use crate::format::{batch::BatchBuilder, compression::Codec};
+use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 use crate::outbox::Sink;
 use crate::protocol::wire::Call;
@@ -120,7 +121,7 @@ impl Clock for SharedClock {
     }
 }
 
-struct Rig<F: Fs = MemFs> {
+struct Rig<F: Fs = FaultFs<MemFs>> {
     server: Server<F, Client>,
     clock: Rc<ManualClock>,
     /// The most memory in use at the end of a turn.
@@ -135,7 +136,7 @@ impl Rig {
     }
 
     fn with(settings: Settings) -> Self {
-        Self::on(MemFs::new(), settings)
+        Self::on(FaultFs::new(MemFs::new()), settings)
     }
 }
 

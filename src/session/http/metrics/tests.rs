@@ -4,6 +4,7 @@ use super::*;
 use crate::api::{ConnectionId, Now, Payload, Target};
 use crate::broker::{Broker, Identity, Outcome, Settings};
 use crate::clock::ManualClock;
+use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 
 /// The metrics of partitions.
@@ -18,13 +19,13 @@ const NOW: Now = Now {
 };
 
 /// A broker with a record in each of these topics.
-fn broker_with(topics: &[&str]) -> Broker<MemFs> {
+fn broker_with(topics: &[&str]) -> Broker<FaultFs<MemFs>> {
     let clock = ManualClock::new(NOW);
     let settings = Settings {
         configs: vec![("num.partitions".to_owned(), EACH.to_string())],
         ..Settings::new("/data")
     };
-    let mut broker = Broker::open(MemFs::new(), settings, &clock, || Ok(())).unwrap();
+    let mut broker = Broker::open(FaultFs::new(MemFs::new()), settings, &clock, || Ok(())).unwrap();
     for topic in topics {
         let payload = Payload::Record {
             timestamp: None,
@@ -47,14 +48,14 @@ fn peer() -> Identity {
     Identity::new(ConnectionId(1), "peer".into())
 }
 
-fn stats(broker: &mut Broker<MemFs>) -> HashMap<&'static str, u64> {
+fn stats(broker: &mut Broker<FaultFs<MemFs>>) -> HashMap<&'static str, u64> {
     match broker.handle(ConnectionId(1), &Ask::Stats, NOW) {
         Outcome::Reply(Response::Stats(stats)) => stats.into_iter().collect(),
         other => panic!("{other:?}"),
     }
 }
 
-fn scrape(broker: &mut Broker<MemFs>, partitions: usize) -> Scrape {
+fn scrape(broker: &mut Broker<FaultFs<MemFs>>, partitions: usize) -> Scrape {
     let limits = Limits {
         partitions,
         commits: 10,
@@ -64,13 +65,13 @@ fn scrape(broker: &mut Broker<MemFs>, partitions: usize) -> Scrape {
 }
 
 /// The next piece, and whether it was the last.
-fn piece(scrape: &mut Scrape, broker: &mut Broker<MemFs>) -> (String, bool) {
+fn piece(scrape: &mut Scrape, broker: &mut Broker<FaultFs<MemFs>>) -> (String, bool) {
     let mut out = Vec::new();
     let is_last = scrape.write(&broker.gate(NOW).caller(&mut peer()), &mut out);
     (String::from_utf8(out).unwrap(), is_last)
 }
 
-fn rest(scrape: &mut Scrape, broker: &mut Broker<MemFs>) -> String {
+fn rest(scrape: &mut Scrape, broker: &mut Broker<FaultFs<MemFs>>) -> String {
     let mut text = String::new();
     loop {
         let (piece, is_last) = piece(scrape, broker);
