@@ -74,6 +74,7 @@ pub mod murmur2;
 #[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod net;
+mod ordered;
 #[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod outbox;

@@ -17,6 +17,8 @@ use rustls::{
     AlertDescription, CertificateError, Error, InconsistentKeys, NamedGroup, RootCertStore,
 };
 
+use crate::ordered::SharedSort;
+
 /// The largest PEM file; a bundle of all public CAs is a fifth of it.
 const PEM_BYTES_MAX: u64 = 1 << 20;
 
@@ -37,7 +39,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     provider
         .kx_groups
-        .sort_by_key(|group| group.name() != NamedGroup::X25519);
+        .order_by_key(|group| group.name() != NamedGroup::X25519);
     Arc::new(provider)
 }
 

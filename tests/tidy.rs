@@ -33,6 +33,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("properties", &[]),
     ("work", &[]),
+    ("ordered", &[]),
     ("format", &["record"]),
     ("fs", &["sys"]),
     ("json", &["format", "record", "text"]),
@@ -192,10 +193,10 @@ fn modules_name_only_what_is_below_them() {
         for (number, line) in source.code() {
             for name in named_modules(line) {
                 let is_module = LAYERS.iter().any(|(module, _)| *module == name);
-                // Every layer may count its work.
+                // Every layer may count its work, and sort.
                 if is_module
                     && name != module
-                    && name != "work"
+                    && !["work", "ordered"].contains(&name.as_str())
                     && !allowed.contains(&name.as_str())
                 {
                     found.push(format!("{}:{number}: {module} names {name}", source.path));

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::GroupState;
+use crate::ordered::CollectTree;
 
 /// The protocol that the members of a group use. Kinds do not mix, and all share one namespace.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -132,7 +133,7 @@ impl MemberProfile {
     /// The names of the classic protocols that the member supports.
     pub(crate) fn classic_protocols(&self) -> BTreeSet<&str> {
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
-        protocols.map(|(name, _)| name.as_str()).collect()
+        protocols.map(|(name, _)| name.as_str()).collect_tree()
     }
 }
 

@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use super::quoted;
 use super::share::{DEAD_LETTER_HEADER_PREFIX, REPLAY_GROUP_SUFFIX};
+use crate::ordered::CollectTree;
 
 /// A record of the dead-letter topic.
 pub(crate) struct Candidate<'r> {
@@ -121,7 +122,7 @@ impl<E> Replay<E> {
             pending: Vec::new(),
             letters_max: usize::MAX,
             blocker: None,
-            counts: sources.map(|source| (source, 0)).collect(),
+            counts: sources.map(|source| (source, 0)).collect_tree(),
             seen: HashSet::new(),
             hasher: RandomState::new(),
             skipped: 0,

@@ -187,7 +187,7 @@ pub(crate) struct JobCounts {
 pub(crate) type PartitionId = ([u8; 16], u32);
 
 /// A Kafka client's share session, by group and member id.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct SessionKey {
     pub(crate) group: Box<str>,
     pub(crate) member: Box<str>,

@@ -31,6 +31,7 @@ use crate::broker::write::journal::Journaling;
 use crate::broker::{Broker, Settings, errors, is_internal};
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
 use crate::storage::journal::Replayed;
 use crate::storage::{Error, FsyncPolicy, Log, LogContext, StartFrom, sync_opened};
@@ -186,7 +187,7 @@ impl<F: Fs> Store<F> {
         let without_dir: BTreeSet<_> = without_dir
             .iter()
             .map(|(topic, number)| (topic.as_str(), *number))
-            .collect();
+            .collect_tree();
         for partition in self.partitions.iter_mut() {
             if let Some(topic) = self.topics.get(partition.topic)
                 && (without_dir.contains(&(&*topic.name, partition.number))

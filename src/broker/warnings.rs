@@ -8,6 +8,7 @@ use super::Broker;
 use super::store::Store;
 use crate::api::Now;
 use crate::fs::Fs;
+use crate::ordered::SharedSort;
 
 /// The disk is nearly full when less than this fraction of it is left for appends.
 const LOW_SPACE_DIVISOR: u64 = 10;
@@ -88,7 +89,7 @@ impl<F: Fs> Store<F> {
         if sizes.is_empty() {
             return "The topics are empty, so delete other files or add space".to_owned();
         }
-        sizes.sort_by_key(|&(bytes, _)| Reverse(bytes));
+        sizes.order_by_key(|&(bytes, _)| Reverse(bytes));
         let largest: Vec<_> = sizes
             .iter()
             .take(LARGEST_TOPICS)

@@ -4,7 +4,7 @@
 
 mod explain;
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
@@ -229,8 +229,8 @@ fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Commit
 fn held_back<'a>(
     admin: &mut Admin,
     topics: impl Iterator<Item = &'a String>,
-) -> Result<BTreeMap<(&'a String, u32), u64>, Error> {
-    let mut held = BTreeMap::new();
+) -> Result<HashMap<(&'a String, u32), u64>, Error> {
+    let mut held = HashMap::new();
     for topic in topics {
         // In this order, a record that arrives in between does not count.
         let ends = admin.offsets_with(topic, " isolation=uncommitted");
@@ -259,7 +259,7 @@ fn describe(group: &str, topic: Option<&str>, listing: &Listing) -> Result<(), F
         Err(Error::Refused(_)) => Vec::new(),
         result => result?.partitions,
     };
-    let queue: BTreeMap<_, _> = queue
+    let queue: HashMap<_, _> = queue
         .iter()
         .map(|row| ((&row.topic, row.partition), row))
         .collect();

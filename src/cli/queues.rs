@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -387,8 +387,8 @@ fn states(
     admin: &mut Admin,
     replay: &Replay<Error>,
 ) -> Result<BTreeMap<u32, PartitionState>, Error> {
-    let committed: BTreeMap<_, _> = match admin.committed(&replay.group, &replay.topic) {
-        Err(error) if error.is_refusal(ErrorCode::UnknownGroup) => BTreeMap::new(),
+    let committed: HashMap<_, _> = match admin.committed(&replay.group, &replay.topic) {
+        Err(error) if error.is_refusal(ErrorCode::UnknownGroup) => HashMap::new(),
         rows => rows?
             .iter()
             .map(|row| (row.partition, row.offset))

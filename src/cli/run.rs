@@ -26,6 +26,7 @@ use crate::sys;
 use super::failure::Failure;
 use super::signals::{self, EXIT_BY_SIGNAL};
 use super::stderr::say;
+use crate::ordered::CollectTree;
 use witness::Witness;
 
 const ADDRESS_VARIABLES: [&str; 3] = [
@@ -162,7 +163,7 @@ fn wait(
         let origins = signals.pending().chain(first);
         let mut senders: BTreeMap<_, _> = origins
             .map(|origin| (origin.signal, origin.process))
-            .collect();
+            .collect_tree();
         senders.remove(&SIGCHLD);
         if let Some(status) = child.try_wait()? {
             return Ok(status);

@@ -7,6 +7,7 @@ use crate::client::{Admin, OpenTransaction};
 
 use super::online::{self, Cell, Connect, Listing};
 use super::{Failure, start_words};
+use crate::ordered::SharedSort;
 
 /// List, describe or abort open transactions.
 #[derive(Debug, clap::Args)]
@@ -48,7 +49,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Action::List(listing) => {
             let (mut admin, mut rows) = listing.open()?;
             let mut open = admin.open_transactions()?;
-            open.sort_by_key(|txn| std::cmp::Reverse(txn.age_ms));
+            open.order_by_key(|txn| std::cmp::Reverse(txn.age_ms));
             for txn in &open {
                 let count = Cell::from(txn.partitions.len() as u64);
                 rows.row(&cells(txn, &[("partitions", count)]));

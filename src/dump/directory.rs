@@ -22,6 +22,7 @@ use crate::storage::names::{FileKind, file_kind};
 use super::Error;
 use super::rows::RowFault;
 use super::segment::Damage;
+use crate::ordered::CollectTree;
 
 /// Something that is damaged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -293,7 +294,7 @@ impl<'c, F: Fs> Check<'c, F> {
         Ok(directories
             .filter_map(|entry| parse_partition_dir(entry.name.to_str()?))
             .map(|(topic, partition)| (topic.to_owned(), partition))
-            .collect())
+            .collect_tree())
     }
 
     fn partitions(&mut self) -> Result<(), Error> {

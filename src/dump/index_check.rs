@@ -7,6 +7,7 @@ use crate::storage::{OffsetRow, TimeRow};
 
 use super::rows::{RowFault, Rows};
 use super::summary::Summary;
+use crate::ordered::SharedSort;
 
 /// Rows of one index that are named at most: an index of noise has a million.
 const FAULTS_MAX: usize = 100;
@@ -56,7 +57,7 @@ impl<'r, R: Copy> Index<'r, R> {
 
     /// One fault for each of the first wrong entries, and a last one that says how many more there are.
     fn into_faults(mut self) -> Vec<RowFault> {
-        self.faults.sort_by_key(|fault| fault.row);
+        self.faults.order_by_key(|fault| fault.row);
         self.faults.dedup_by_key(|fault| fault.row);
         if let Some(next) = self.faults.get(FAULTS_MAX).map(|fault| fault.row) {
             let more = self.faults.drain(FAULTS_MAX..).len() - 1;

@@ -17,7 +17,7 @@ mod node;
 
 use crate::work;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 use std::ffi::OsString;
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -60,7 +60,7 @@ struct State {
     root: SharedDir,
     /// Operations on directories that are not known to be on the disk, oldest first.
     pending: RefCell<Vec<DirOperation>>,
-    locks: RefCell<BTreeSet<PathBuf>>,
+    locks: RefCell<HashSet<PathBuf>>,
     capacity: Cell<Option<u64>>,
     bytes_read: Cell<u64>,
     syncs: Cell<u64>,

@@ -14,6 +14,7 @@ use super::offset_map::OffsetMap;
 use crate::format::DecodeError;
 use crate::format::batch::{self, BatchBuilder, BatchHead, UNPACKED_BYTES_MAX};
 use crate::format::compression::Codec;
+use crate::ordered::SharedSort;
 use crate::protocol::wire::messages::produce_fetch::FetchPartitionResult;
 use crate::record::{NO_TIMESTAMP, Record, TxnOutcome};
 
@@ -142,7 +143,7 @@ impl<'a> Fetched<'a> {
         wanted: Range<i64>,
     ) -> Result<Self> {
         let mut upcoming: Vec<_> = result.aborted_transactions.iter().flatten().collect();
-        upcoming.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        upcoming.order_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         let mut aborted = BTreeSet::new();
         let mut fetched = Self {
             partition,

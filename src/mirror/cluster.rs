@@ -1,6 +1,6 @@
 //! One side of the mirror: its nodes, topics and leaders.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::{BTreeMap, HashMap, btree_map};
 use std::fmt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use crate::addr::Address;
 
 use crate::client::Admin;
 use crate::client::endpoint::Endpoint;
+use crate::ordered::CollectTree;
 use crate::protocol::wire::messages::security::DescribeAclsRequest;
 use crate::protocol::wire::messages::topics::MetadataRequest;
 use crate::protocol::wire::{ErrorCode, Uuid};
@@ -21,7 +22,7 @@ pub(super) const TARGET: &str = "the target";
 /// The key of an API that Kafka always advertises and mini-broker does not.
 const CREATE_DELEGATION_TOKEN: i16 = 38;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Partition {
     pub(super) topic: Rc<str>,
     pub(super) index: i32,
@@ -69,16 +70,16 @@ pub(crate) struct Cluster {
     /// For requests that any node can answer.
     pub(crate) any: Connection,
     /// By group.
-    pub(super) coordinators: BTreeMap<String, i32>,
+    pub(super) coordinators: HashMap<String, i32>,
     /// By node.
-    pub(super) request_limits: BTreeMap<i32, RequestLimit>,
+    pub(super) request_limits: HashMap<i32, RequestLimit>,
     names: BTreeMap<Uuid, String>,
     /// The server of `any`.
     pub(crate) endpoint: Endpoint,
     /// The result of [`Self::filtered_kinds`], which takes a login.
     filtered: Option<Vec<String>>,
 
-    connections: BTreeMap<i32, Connection>,
+    connections: HashMap<i32, Connection>,
 }
 
 impl Cluster {
@@ -91,12 +92,12 @@ impl Cluster {
             topics: BTreeMap::new(),
             filtered: None,
             any,
-            coordinators: BTreeMap::new(),
-            request_limits: BTreeMap::new(),
+            coordinators: HashMap::new(),
+            request_limits: HashMap::new(),
             names: BTreeMap::new(),
             endpoint: endpoint.clone(),
 
-            connections: BTreeMap::new(),
+            connections: HashMap::new(),
         };
         cluster.refresh()?;
         Ok(cluster)
@@ -167,7 +168,7 @@ impl Cluster {
                 is_replicated: partitions.clone().any(|p| p.replica_nodes.len() > 1),
                 leaders: partitions
                     .map(|p| (p.partition_index, p.leader_id))
-                    .collect(),
+                    .collect_tree(),
             };
             self.topics.insert(name.to_owned(), known);
             self.names.insert(id, name.to_owned());
@@ -252,7 +253,7 @@ impl Cluster {
         values: impl Iterator<Item = (&'a Partition, T)>,
     ) -> Result<BTreeMap<i32, ByTopic<'a, T>>> {
         let mut routes: BTreeMap<i32, ByTopic<'a, T>> = BTreeMap::new();
-        let mut positions = BTreeMap::new();
+        let mut positions = HashMap::new();
         for (partition, value) in values {
             let name = &*partition.topic;
             let leader = self.leader(partition)?;

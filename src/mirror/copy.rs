@@ -2,7 +2,7 @@
 //!
 //! Each round fetches, records in the journal where the records will go, and then produces them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use super::state::State;
 use super::topics::{TopicPlan, foreign_records};
 use super::{Session, wall_ms};
 use crate::format::batch::BatchHead;
+use crate::ordered::SharedSort;
 use crate::protocol::wire::Uuid;
 
 /// Rounds start small and double, so that a link that often breaks still completes some.
@@ -278,7 +279,7 @@ impl Session<'_> {
             std::thread::sleep(Duration::from_millis(wait_ms.into()));
         }
         // The partitions that have waited longest come first, so none starves.
-        open.sort_by_key(|(_, cursor)| cursor.served_at);
+        open.order_by_key(|(_, cursor)| cursor.served_at);
         let positions: Vec<_> = open
             .into_iter()
             .map(|(source, cursor)| (source.clone(), cursor.position))
@@ -405,7 +406,7 @@ impl Session<'_> {
     fn write(&mut self, chunks: Vec<Chunk>) -> Result<()> {
         self.write_ahead(&chunks)?;
         let mut waves: Vec<Vec<_>> = Vec::new();
-        let mut expected: BTreeMap<Partition, VecDeque<(i64, i64)>> = BTreeMap::new();
+        let mut expected: HashMap<Partition, VecDeque<(i64, i64)>> = HashMap::new();
         // The waves that are sent only when all earlier ones have been acknowledged.
         let mut barriers = BTreeSet::new();
         for chunk in chunks {
@@ -453,7 +454,7 @@ impl Session<'_> {
     fn produce(
         &mut self,
         waves: &[Vec<(Partition, Vec<u8>)>],
-        expected: &mut BTreeMap<Partition, VecDeque<(i64, i64)>>,
+        expected: &mut HashMap<Partition, VecDeque<(i64, i64)>>,
     ) -> Result<()> {
         let source_offset = |state: &State, partition: &Partition, offset| {
             let placement = state.journal.placements.get(partition);

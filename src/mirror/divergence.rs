@@ -286,7 +286,7 @@ impl Session<'_> {
     }
 
     /// The usual case, for many partitions at once: whether what was read still ends with the same record.
-    fn probe(&mut self, ends: &[i64]) -> Result<BTreeMap<Partition, bool>> {
+    fn probe(&mut self, ends: &[i64]) -> Result<HashMap<Partition, bool>> {
         let mut pending = BTreeMap::new();
         for ((partition, cursor), &end) in self.cursors.iter().zip(ends) {
             if let Some(placement) = self.state.journal.placements.get(&cursor.target)
@@ -297,7 +297,7 @@ impl Session<'_> {
                 pending.insert(partition.clone(), read);
             }
         }
-        let mut results = BTreeMap::new();
+        let mut results = HashMap::new();
         let mut bytes = PROBE_BYTES_MIN;
         while !pending.is_empty() {
             let positions = pending

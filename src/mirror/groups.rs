@@ -1,6 +1,6 @@
 //! Committed offsets: those of consumer groups, and the mirror's own, which show its lag.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 
 use super::cluster::{Cluster, Partition, SOURCE};
 use super::connection::Connection;
@@ -8,6 +8,7 @@ use super::error::{Error, Result, check};
 use super::journal::{Key, Value};
 use super::requests::Bound;
 use super::{STATE_PREFIX, Session};
+use crate::ordered::CollectTree;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
 use crate::protocol::wire::messages::groups::ListGroupsRequest;
@@ -36,7 +37,7 @@ impl Session<'_> {
             .cursors
             .iter()
             .map(|(source, cursor)| (source.clone(), (cursor.position, String::new())))
-            .collect();
+            .collect_tree();
         if commits != self.published {
             let group = &self.state.journal.partition.topic;
             match self.source.commit(group, &commits) {
@@ -67,7 +68,7 @@ impl Session<'_> {
         self.warn_of_unfinished_jobs()?;
         let (_, targets) = self.partitions();
         let starts = self.target.offsets(&targets, Bound::Start)?;
-        let starts: BTreeMap<_, _> = targets.iter().cloned().zip(starts).collect();
+        let starts: BTreeMap<_, _> = targets.iter().cloned().zip(starts).collect_tree();
         self.for_each_group(|session, group, commits, _| {
             let current = session.target.committed(group)?;
             if let Some(warning) = uncommitted_warning(group, &targets, &commits, &current) {
@@ -211,7 +212,7 @@ fn uncommitted_warning(
     on_source: &Commits,
     on_target: &Commits,
 ) -> Option<String> {
-    let topics: BTreeSet<_> = on_source.keys().map(|at| &at.topic).collect();
+    let topics: HashSet<_> = on_source.keys().map(|at| &at.topic).collect();
     let names: Vec<_> = partitions
         .iter()
         .filter(|at| topics.contains(&at.topic))

@@ -1,6 +1,6 @@
 //! The mirror's state, in a compacted topic on the target. Memory changes only by applying entries that the topic holds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl Placement {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Key {
     /// The producer id, so that compaction never replaces a valid claim with an ignored one.
@@ -119,11 +119,11 @@ pub(super) struct Journal {
     pub(super) partition: Partition,
     /// By target partition.
     pub(super) placements: BTreeMap<Partition, Placement>,
-    pub(super) commits: BTreeMap<Key, [i64; 2]>,
-    origins: BTreeMap<String, Origin>,
-    pub(super) skipped: BTreeMap<Uuid, Uuid>,
+    pub(super) commits: HashMap<Key, [i64; 2]>,
+    origins: HashMap<String, Origin>,
+    pub(super) skipped: HashMap<Uuid, Uuid>,
     /// The offsets in the keys of each partition's entries.
-    starts: BTreeMap<Partition, BTreeSet<i64>>,
+    starts: HashMap<Partition, BTreeSet<i64>>,
     process: String,
     owner: Option<(String, Producer)>,
     has_owned: bool,

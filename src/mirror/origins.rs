@@ -10,6 +10,7 @@ use super::error::{Error, Failures, Result};
 use super::journal::{Journal, Key, Origin, Value};
 use super::topics::TopicPlan;
 use super::{STATE_PREFIX, Session};
+use crate::ordered::CollectTree;
 use crate::protocol::wire::Uuid;
 
 /// What the journals on the source say about one of its topics.
@@ -92,7 +93,7 @@ impl Session<'_> {
             .filter(|(id, _)| {
                 self.source.has_topic_id(*id) && !self.state.lineages.contains_key(id)
             })
-            .collect();
+            .collect_tree();
         if found.is_empty() {
             return Ok(());
         }

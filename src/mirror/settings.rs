@@ -10,6 +10,7 @@ use std::ops::Range;
 use super::batches::Limits;
 use super::cluster::Cluster;
 use super::error::{Error, Failures, Refusal, Result, check};
+use crate::ordered::CollectTree;
 use crate::protocol::wire::messages::configs::{
     ConfigChange, DescribeConfigsRequest, DescribeConfigsResource, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
@@ -264,7 +265,7 @@ impl Cluster {
                     let name = known.iter().find(|name| **name == config.name)?;
                     Some((*name, config.value?.to_owned()))
                 });
-                described.insert(topic.to_owned(), Settings(values.collect()));
+                described.insert(topic.to_owned(), Settings(values.collect_tree()));
             }
         }
         failures.into_result().map(|()| described)

@@ -1,6 +1,6 @@
 //! What outlives a session, and which topics are stopped so that the others can continue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use super::cluster::{Partition, SOURCE};
@@ -8,6 +8,7 @@ use super::error::{Cause, Error, Refusal, Result, TopicError};
 use super::journal::Journal;
 use super::origins::Lineage;
 use super::{OUTAGE_MAX, Options, Report};
+use crate::ordered::CollectTree;
 use crate::protocol::wire::Uuid;
 
 /// How long one topic may hold up the others, as during a leader election or until a changed setting takes effect.
@@ -30,7 +31,7 @@ pub(super) struct State {
     /// Target topics whose settings were in the way of a record. Each session tries to relax them before it skips one.
     pub(super) refusals: BTreeMap<String, BTreeSet<Refusal>>,
     /// The target partitions whose deleted keys were reported.
-    pub(super) stale: BTreeSet<(Uuid, i32)>,
+    pub(super) stale: HashSet<(Uuid, i32)>,
     /// By target topic: why it was stopped, and when.
     pub(super) stopped: BTreeMap<String, (Cause, Instant)>,
     /// Stopped topics that are being tried again. Their first error stops them.
@@ -83,7 +84,7 @@ impl State {
     pub(super) fn isolate(&mut self, options: &Options, errors: Vec<TopicError>) -> Result<()> {
         let outage = self.outage.as_ref().map(|(since, _)| since.elapsed());
         let known = self.refusals.clone();
-        let mut handled = BTreeSet::new();
+        let mut handled = HashSet::new();
         let mut result = Ok(());
         for error in errors {
             let topic = if error.side == SOURCE {
@@ -128,7 +129,7 @@ impl State {
             Cause::Transient => all || at.elapsed() >= RETRY_TRANSIENT,
             _ => all || at.elapsed() >= RETRY_PERMANENT,
         });
-        self.on_trial = due.map(|(topic, _)| topic).collect();
+        self.on_trial = due.map(|(topic, _)| topic).collect_tree();
         !self.on_trial.is_empty()
     }
 }

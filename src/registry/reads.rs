@@ -17,6 +17,7 @@ use super::legacy::LEGACY_ENCODING;
 use super::state::{Content, Version};
 use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
 use super::tasks::Work;
+use crate::ordered::CollectTree;
 
 /// Begins a `subjectPrefix` that applies in all contexts.
 const ALL_CONTEXTS: &str = ":*:";
@@ -207,7 +208,7 @@ impl<'a, F: Fs> Call<'a, F> {
             let entry = |user: &Version| json!({"subject": *user.subject, "version": user.number});
             return self.list(users.map(entry));
         }
-        let subjects: BTreeSet<_> = users.map(|user| user.subject.to_string()).collect();
+        let subjects: BTreeSet<_> = users.map(|user| user.subject.to_string()).collect_tree();
         self.list(subjects)
     }
 
@@ -252,7 +253,7 @@ impl<'a, F: Fs> Call<'a, F> {
             .filter(|user| is_in_guid_scope(&user.subject, given, is_strict))
             .filter(|user| self.sees(&user.subject))
             .map(|user| (user.context(), user.id));
-        let ids: BTreeSet<_> = ids.collect();
+        let ids: BTreeSet<_> = ids.collect_tree();
         let entry = |(context, id)| json!({"context": context, "id": id});
         self.list(ids.into_iter().map(entry))
     }
@@ -270,7 +271,7 @@ impl<'a, F: Fs> Call<'a, F> {
             .state
             .referrers(version)
             .filter(|user| !user.is_deleted && self.sees(&user.subject));
-        let ids: BTreeSet<_> = referrers.map(|user| user.id).collect();
+        let ids: BTreeSet<_> = referrers.map(|user| user.id).collect_tree();
         self.list(ids)
     }
 
@@ -347,7 +348,7 @@ impl<'a, F: Fs> Call<'a, F> {
         let contexts: BTreeSet<_> = visible
             .map(|subject| context_of(subject))
             .chain([DEFAULT_CONTEXT])
-            .collect();
+            .collect_tree();
         self.list(contexts.into_iter().map(str::to_owned))
     }
 

@@ -11,6 +11,7 @@ use crate::schema::Dialect;
 use super::call::{Call, Stop};
 use super::lookup::Candidate;
 use super::state::{Content, Version};
+use crate::ordered::CollectTree;
 
 impl<'a, F: Fs> Call<'a, F> {
     /// The versions that reference the candidate's subjects, and have the same schema for each name that it imports, directly or not.
@@ -23,7 +24,7 @@ impl<'a, F: Fs> Call<'a, F> {
         let subjects = referenced_subjects(&candidate.content);
         let differences = |old: &'a Version| {
             let imports = self.imports(&old.subject, &old.content.references).ok()?;
-            let imports: BTreeMap<_, _> = imports.into_iter().collect();
+            let imports: BTreeMap<_, _> = imports.into_iter().collect_tree();
             let mut pairs = Vec::new();
             for &(name, new) in &wanted {
                 let pair = [*imports.get(name)?, new];
@@ -37,7 +38,7 @@ impl<'a, F: Fs> Call<'a, F> {
             .filter_map(differences)
             .collect();
         let all = compared.iter().flat_map(|(_, pairs)| pairs).flatten();
-        let distinct: BTreeMap<_, _> = all.map(|&import| (key(import), import)).collect();
+        let distinct: BTreeMap<_, _> = all.map(|&import| (key(import), import)).collect_tree();
         let distinct: Vec<_> = distinct.into_values().collect();
         self.print_versions(&distinct, Dialect::Confluent)?;
         let equivalent = compared
@@ -54,7 +55,9 @@ fn key(version: &Version) -> (&str, i32) {
 /// The name and subject of each reference.
 fn referenced_subjects(content: &Content) -> BTreeSet<(&str, &str)> {
     let references = content.references.iter();
-    references.map(|to| (&*to.name, &*to.subject)).collect()
+    references
+        .map(|to| (&*to.name, &*to.subject))
+        .collect_tree()
 }
 
 /// Both versions must have been printed. A record's message indexes do not depend on the form of an import.

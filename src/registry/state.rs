@@ -1,7 +1,7 @@
 //! What the records of `_schemas` add up to, with indexes.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -189,7 +189,7 @@ impl Version {
 type Entry<K> = (K, Rc<str>, i32);
 
 /// What a subject, a context or the whole registry can have of its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Setting {
     Config,
     Mode,
@@ -202,15 +202,15 @@ pub(super) struct State {
     by_guid: BTreeSet<Entry<Guid>>,
     referrers: BTreeSet<Entry<(String, i32)>>,
     /// The members of their records, by subject. The global ones have the empty subject.
-    pub(super) settings: BTreeMap<(Setting, String), Map<String, Value>>,
+    pub(super) settings: HashMap<(Setting, String), Map<String, Value>>,
     /// The highest id that each context has had.
-    pub(super) highest_ids: BTreeMap<String, i32>,
+    pub(super) highest_ids: HashMap<String, i32>,
     /// By id and subject, the schemas of versions that were deleted permanently or replaced.
     pub(super) former: BTreeMap<(i32, Rc<str>), Guid>,
     /// The guids of the versions that permanently deleted schemas referenced. Their own guids cover only the subject and number.
-    pub(super) referenced: BTreeMap<(String, i32), String>,
+    pub(super) referenced: HashMap<(String, i32), String>,
     /// The contexts and ids that different schemas claim, with the one that came first.
-    pub(super) conflicts: BTreeMap<(String, i32), Rc<Content>>,
+    pub(super) conflicts: HashMap<(String, i32), Rc<Content>>,
     /// The subjects and numbers of the legacy versions whose records can be read in two ways.
     pub(super) ambiguous: BTreeSet<(Rc<str>, i32)>,
     /// Those of the other versions in which clients can mean different Protobuf messages by one index.

@@ -2,7 +2,7 @@
 //!
 //! The state changes only by reading them, whoever wrote them, and without validating them: compaction can leave a deletion without its creation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ use super::subject::{DEFAULT_CONTEXT, context_of, is_in, qualify};
 /// The work of parsing and hashing one byte of a record.
 const WORK_PER_BYTE: usize = 16;
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Key {
     Schema(String, i32),
     Setting(Setting, String),
@@ -109,9 +109,9 @@ pub(super) struct Replica {
     /// Whether the first records of the topic are deleted.
     pub(super) is_trimmed: bool,
     /// The ids of the [`Key::HighestId`] records.
-    pub(super) stored_highest_ids: BTreeMap<String, i32>,
+    pub(super) stored_highest_ids: HashMap<String, i32>,
     /// The bytes that other registries have written for a key, if ours differ.
-    spellings: BTreeMap<Key, BTreeSet<Vec<u8>>>,
+    spellings: HashMap<Key, BTreeSet<Vec<u8>>>,
 }
 
 impl Replica {

@@ -3,6 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use super::limits::{self, Error, refuse};
+use crate::ordered::SharedSort;
 
 #[derive(Debug, Clone)]
 pub(super) enum Json {
@@ -69,7 +70,7 @@ impl Json {
     pub(super) fn members_in(&self, order: Order) -> impl Iterator<Item = (&str, &Self)> {
         let mut members: Vec<_> = self.members().iter().collect();
         if order == Order::Given {
-            members.sort_by_key(|member| member.1);
+            members.order_by_key(|member| member.1);
         }
         members.into_iter().map(|(name, _, value)| (&**name, value))
     }
@@ -317,7 +318,7 @@ impl Parser<'_> {
             }
             members.push((name, members.len(), self.value(depth)?));
         }
-        members.sort_by(|a, b| a.0.cmp(&b.0));
+        members.order_by(|a, b| a.0.cmp(&b.0));
         if self.dialect == Dialect::Record
             && let Some([(name, ..), ..]) = members
                 .chunk_by(|a, b| a.0 == b.0)

@@ -1,6 +1,7 @@
 //! What the samples of the three languages share. A sample is a value in JSON that shows a schema's fields, for a person to edit.
 
 use super::json::Json;
+use crate::ordered::SharedSort;
 
 /// After so many values, or at this depth, optional parts are left out.
 const COMPLETE_VALUES: usize = 500;
@@ -65,7 +66,7 @@ pub(super) fn object(members: impl IntoIterator<Item = (impl Into<String>, Json)
     let mut members: Vec<(String, _, _)> = numbered
         .map(|(position, (name, value))| (name.into(), position, value))
         .collect();
-    members.sort_by(|a, b| a.0.cmp(&b.0));
+    members.order_by(|a, b| a.0.cmp(&b.0));
     members.dedup_by(|a, b| a.0 == b.0);
     Json::Object(members)
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::limits::{Error, refuse};
+use crate::ordered::CollectTree;
 
 /// The header that can hold the prefix of a record's key.
 pub(crate) const KEY_HEADER: &str = "__key_schema_id";
@@ -58,7 +59,7 @@ impl Guid {
 /// A string, or a set of strings joined in order.
 fn sorted_strings(value: &Value) -> String {
     let items = value.as_array().into_iter().flatten().chain([value]);
-    let set: std::collections::BTreeSet<_> = items.filter_map(Value::as_str).collect();
+    let set: std::collections::BTreeSet<_> = items.filter_map(Value::as_str).collect_tree();
     set.into_iter().collect()
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::fs::DirEntry;
+use crate::ordered::CollectTree;
 
 /// Digits of a base offset in a file name.
 const DIGITS: usize = 20;
@@ -89,7 +90,7 @@ pub(crate) fn log_sizes(entries: &[DirEntry]) -> BTreeMap<i64, u64> {
         FileKind::Log(base) => Some((base, entry.len)),
         _ => None,
     });
-    logs.collect()
+    logs.collect_tree()
 }
 
 /// Whether a directory has the name of a file that is made anew where it is missing.

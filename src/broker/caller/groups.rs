@@ -21,6 +21,7 @@ use crate::broker::groups::check_name;
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Activity, Broker, Ticket, TopicLags};
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 
 impl<F: Fs> Caller<'_, F> {
     /// Authorizes a request of a group member. While the stored groups are unreadable, members must retry and keep their ids.
@@ -163,7 +164,7 @@ impl<F: Fs> Caller<'_, F> {
             Some(view) => view.subscribed().ok_or(GroupFault::NotEmpty)?,
             None => broker.check_group(group).map(|()| BTreeSet::new())?,
         };
-        Ok(topics.into_iter().map(Into::into).collect())
+        Ok(topics.into_iter().map(Into::into).collect_tree())
     }
 
     pub(crate) fn commit_offset(
@@ -392,7 +393,7 @@ impl<F: Fs> Caller<'_, F> {
         names
             .filter(|name| !self.sees_topic(name))
             .cloned()
-            .collect()
+            .collect_tree()
     }
 
     /// A consumer group or share group with its Kafka members.

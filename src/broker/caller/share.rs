@@ -15,6 +15,7 @@ use crate::auth::Resource::{Group, Topic};
 use crate::broker::groups::share::PendingTake;
 use crate::broker::{Activity, Broker, Ticket};
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 
 /// The result for each part of a request.
 type Results = Vec<Result<(), RequestError>>;
@@ -98,7 +99,7 @@ impl<F: Fs> Caller<'_, F> {
             .filter_map(|&receipt| self.general().groups.find_receipt(receipt).ok());
         let queues: BTreeSet<_> = found
             .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
-            .collect();
+            .collect_tree();
         for (group, topic) in queues {
             for resource in [Group(group.as_bytes()), Topic(topic.as_bytes())] {
                 // The usual message would reveal a name that the request does not contain.
@@ -207,7 +208,7 @@ impl<F: Fs> Caller<'_, F> {
                     self.authorize_worker(&key.group, topic.as_bytes()).err()?,
                 ))
             })
-            .collect();
+            .collect_tree();
         self.authorize(Read, group)?
             .coordinator()
             .share_fetch(reader, key, fetch, &refused, now)

@@ -10,6 +10,7 @@ use super::value::{Kind, Value};
 use super::{Config, DEFAULT, Overrides, find, not_allowed, refuse};
 use crate::api::{ApiError, quoted};
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::{DEFAULTS, read_text};
 
 /// The values that are set for one group, by name.
@@ -251,7 +252,7 @@ impl GroupDefaults {
                 .get(format!("group.{}", entry.name).as_str())?;
             (*value != Value::Number(entry.default)).then(|| (entry.name, value.clone()))
         });
-        Self(set.collect())
+        Self(set.collect_tree())
     }
 
     /// The value of a number or a boolean for a group with these overrides.

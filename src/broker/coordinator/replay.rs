@@ -14,6 +14,7 @@ use crate::broker::groups::heartbeat;
 use crate::broker::groups::metadata::Key;
 use crate::broker::groups::share::snapshot;
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 use crate::record::StoredRecord;
 use crate::storage::Error;
 
@@ -150,7 +151,7 @@ impl<F: Fs> Coordinator<'_, F> {
     fn store_rewinds(&mut self, now: Now) {
         let rewound = self.groups.committed.pending_groups();
         let rewound = rewound.filter_map(|group| std::str::from_utf8(group).ok());
-        for id in rewound.map(str::to_owned).collect::<BTreeSet<_>>() {
+        for id in rewound.map(str::to_owned).collect_tree::<BTreeSet<_>>() {
             self.evict(&id, "a log lost records that the group had read", now);
         }
         let mut records = self.groups.committed.pending_records();

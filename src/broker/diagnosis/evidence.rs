@@ -1,6 +1,6 @@
 //! What the broker remembers of one active group. Requests note their time here, and a sample every few seconds adds the group's progress.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ pub(super) struct Evidence {
     pub(super) positions: Positions,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
-    waits: BTreeMap<PartitionKey, Wait>,
+    waits: HashMap<PartitionKey, Wait>,
     /// The longest recent wait that ended with progress, and when it did.
     longest_wait: (Duration, Duration),
     last_progress: Option<Duration>,
@@ -275,7 +275,7 @@ impl Evidence {
         if is_reading {
             self.last_active = now;
         }
-        let (mut waits, mut unconfirmed) = (BTreeMap::new(), Vec::new());
+        let (mut waits, mut unconfirmed) = (HashMap::new(), Vec::new());
         let mut sample = Sample {
             at: now,
             consumed: 0,

@@ -16,6 +16,7 @@ use crate::api::{ConnectionId, FetchPart, PartitionKey};
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::{Broker, FetchOptions};
 use crate::fs::Fs;
+use crate::ordered::{CollectTree, SharedSort};
 use crate::storage::data_dir::TopicUuid;
 use crate::work;
 
@@ -66,10 +67,10 @@ impl<F: Fs> Broker<F> {
                 let ids = self
                     .topics_of_group(group)
                     .filter_map(|name| self.store.topic_uuid(name.as_bytes()));
-                (Rc::clone(group), *since, ids.collect())
+                (Rc::clone(group), *since, ids.collect_tree())
             })
             .collect();
-        groups.sort_by_key(|(_, since, _)| Reverse(*since));
+        groups.order_by_key(|(_, since, _)| Reverse(*since));
         groups
     }
 

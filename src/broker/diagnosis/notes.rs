@@ -1,6 +1,6 @@
 //! Facts that often surprise, in words. They hold whatever the diagnosis is, and none of them is a problem by itself.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use super::evidence::Evidence;
@@ -100,7 +100,7 @@ fn own_assignment(facts: &Facts<'_>, evidence: &Evidence) -> Option<String> {
 }
 
 fn subscriptions(facts: &Facts<'_>) -> Option<String> {
-    let distinct: BTreeSet<_> = facts.roster.iter().map(|it| &it.session.topics).collect();
+    let distinct: HashSet<_> = facts.roster.iter().map(|it| &it.session.topics).collect();
     (distinct.len() > 1 && facts.kind != GroupKind::Share).then(|| {
         "The members subscribe to different topics. If they are different applications, each needs its own group.id.".to_owned()
     })

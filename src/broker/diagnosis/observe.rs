@@ -1,6 +1,6 @@
 //! Reads the facts of a group from the broker, without what the caller may not see.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::causes::{Diagnosis, LATE, diagnose};
@@ -12,6 +12,7 @@ use crate::auth::{Named, Operation, Resource};
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::{Broker, TopicLags};
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 use crate::record::Isolation;
 use crate::work;
 
@@ -113,7 +114,7 @@ impl<F: Fs> Broker<F> {
         }
         subscribed.retain(|topic| self.is_missing(topic));
         facts.missing_topics.extend(subscribed);
-        let mut owners = BTreeMap::new();
+        let mut owners = HashMap::new();
         for (index, member) in facts.roster.iter().enumerate() {
             owners.extend(
                 member
@@ -145,7 +146,7 @@ impl<F: Fs> Broker<F> {
         let former = evidence.positions.topics.values().filter(|_| is_abandoned);
         let former = former.filter_map(|id| Some(&*self.store.topics.find_uuid(*id)?.name));
         let others = subscribed.into_iter().flatten().copied().chain(former);
-        let mut topics: BTreeMap<_, _> = others.map(|topic| (topic, false)).collect();
+        let mut topics: BTreeMap<_, _> = others.map(|topic| (topic, false)).collect_tree();
         topics.extend(self.topics_of_group(facts.group).map(|topic| (topic, true)));
         topics
     }
@@ -288,7 +289,7 @@ impl<F: Fs> Broker<F> {
             .partitions
             .iter()
             .filter_map(Partition::blocked_by)
-            .collect();
+            .collect_tree();
         producers.first()?;
         let open = self.transactions.open_ids().filter_map(|id| {
             work::charge(work::ITEM);

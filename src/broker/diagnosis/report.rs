@@ -15,6 +15,7 @@ use crate::broker::Broker;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::format::compression::Codec;
 use crate::fs::Fs;
+use crate::ordered::SharedSort;
 use crate::record::Isolation;
 use crate::storage::BatchLimits;
 use crate::work;
@@ -114,7 +115,7 @@ fn select<'i, T, R: Ord>(
         ));
         kept.sort_by_cached_key(|(_, item)| rank(item));
         kept.truncate(ROWS_MAX);
-        kept.sort_by_key(|(index, _)| *index);
+        kept.order_by_key(|(index, _)| *index);
     }
     kept.into_iter().map(|(_, item)| item).collect()
 }

@@ -1,11 +1,11 @@
 //! The groups that have state in each topic, so that changing a topic does not visit all groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 /// No topic is without groups.
 #[derive(Debug, Default)]
-pub(super) struct TopicIndex<G>(BTreeMap<Rc<str>, BTreeSet<G>>);
+pub(super) struct TopicIndex<G>(HashMap<Rc<str>, BTreeSet<G>>);
 
 impl<G: Ord + Clone> TopicIndex<G> {
     pub(super) fn insert(&mut self, topic: &Rc<str>, group: &G) {

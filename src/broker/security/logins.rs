@@ -2,7 +2,7 @@
 //!
 //! A failure is logged and slows its address when it happens, not when it is answered, so closing the connection avoids neither.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
@@ -46,9 +46,9 @@ pub(in crate::broker) enum Stage {
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Logins {
-    pub(in crate::broker) pending: BTreeMap<ConnectionId, Login>,
+    pub(in crate::broker) pending: HashMap<ConnectionId, Login>,
     /// Until when the logins of an address are held.
-    slowed: BTreeMap<Option<IpAddr>, Duration>,
+    slowed: HashMap<Option<IpAddr>, Duration>,
     /// The end of the current interval, and the failures in it.
     interval: Option<(Duration, u64)>,
     /// The time of the last [`Self::tick`].

@@ -3,7 +3,7 @@
 //! A session whose password is pending pauses and leaves its request in the input. When it is woken it presents the password again, and finds either
 //! a cache entry or its failure.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -45,12 +45,12 @@ impl Attempt {
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Passwords {
     /// The tags of verified passwords, by the stored key of their credential.
-    cache: BTreeMap<Vec<u8>, Vec<u8>>,
+    cache: HashMap<Vec<u8>, Vec<u8>>,
     queues: BTreeMap<Option<IpAddr>, VecDeque<Attempt>>,
     /// The queue that was served last.
     last: Option<IpAddr>,
     /// The connections with a queued or running attempt, and their queue.
-    pending: BTreeMap<ConnectionId, Option<IpAddr>>,
+    pending: HashMap<ConnectionId, Option<IpAddr>>,
     /// Returns the attempt with only the credential that matched.
     running: Option<Task<Attempt>>,
     poll_at: Duration,
@@ -96,7 +96,7 @@ impl Passwords {
             .users()
             .values()
             .flat_map(|user| user.credentials.values());
-        let keys: BTreeSet<_> = credentials
+        let keys: HashSet<_> = credentials
             .map(|credential| &credential.stored_key)
             .collect();
         self.cache.retain(|key, _| keys.contains(key));

@@ -16,6 +16,7 @@ use crate::broker::registry::{Topic, check_own_name};
 use crate::broker::store::Store;
 use crate::broker::write::append::ensure_spare;
 use crate::fs::Fs;
+use crate::ordered::SharedSort;
 use crate::storage::Log;
 use crate::storage::data_dir::{FORMAT_3, TopicUuid, random_id};
 use making::Making;
@@ -353,7 +354,7 @@ impl<F: Fs> Store<F> {
                     },
                 );
         let mut all: Vec<_> = all.collect();
-        all.sort_by_key(|described| described.producer.id);
+        all.order_by_key(|described| described.producer.id);
         all.dedup_by_key(|described| described.producer.id);
         Ok(all)
     }

@@ -20,6 +20,7 @@ use crate::api::{
 };
 use crate::broker::groups::committed::offset_record::{Commit, OffsetKey, Place};
 use crate::clock::{Warnings, earliest};
+use crate::ordered::CollectTree;
 use crate::record::TxnOutcome;
 use limits::id_memory;
 use transaction::{Size, Staged};
@@ -456,8 +457,9 @@ impl Transactions {
             .staged
             .iter()
             .filter(|(key, _)| is_deleted(key.place()));
-        let ids: std::collections::BTreeSet<Rc<str>> =
-            deleted.flat_map(|(_, ids)| ids.iter().cloned()).collect();
+        let ids: std::collections::BTreeSet<Rc<str>> = deleted
+            .flat_map(|(_, ids)| ids.iter().cloned())
+            .collect_tree();
         for id in ids {
             self.retain_offsets(&id, |place, _| !is_deleted(place));
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::api::PartitionKey;
 use crate::broker::store::Store;
 use crate::fs::Fs;
+use crate::ordered::SharedSort;
 use crate::work::{self, Budget};
 
 /// Bytes of batches after the producer snapshots, in all partitions together, above which new snapshots are written.
@@ -97,7 +98,7 @@ impl<F: Fs> Store<F> {
             .iter_mut()
             .map(|partition| &mut partition.log)
             .collect();
-        logs.sort_by_key(|log| Reverse(log.producer_count()));
+        logs.order_by_key(|log| Reverse(log.producer_count()));
         let before: usize = logs.iter().map(|log| log.producer_count()).sum();
         let mut total = before;
         let keep = logs.first().map_or(0, |log| log.producer_count() * 3 / 4);

@@ -5,7 +5,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::time::Instant;
 
@@ -17,6 +17,7 @@ use crate::client::{
 use super::super::Failure;
 use super::super::failure::Stop;
 use super::{POLL, Run};
+use crate::ordered::CollectTree;
 
 /// A group, and what of the topic's partitions is wanted of it.
 struct Member<'a, 'r> {
@@ -68,7 +69,7 @@ impl Run<'_> {
             admin,
             name,
             start,
-            ends: (!self.args.follow).then(|| offsets.iter().map(latest).collect()),
+            ends: (!self.args.follow).then(|| offsets.iter().map(latest).collect_tree()),
             has_passed_over: false,
             printed: BTreeMap::new(),
             hashes: HashSet::new(),
@@ -325,7 +326,7 @@ impl Member<'_, '_> {
     /// Whether the broker has no record between the positions of these partitions and their ends.
     fn is_nothing_left(&mut self, open: &[(u32, Option<i64>)]) -> Result<bool, Error> {
         let committed = self.admin.committed(self.name, self.run.topic)?;
-        let committed: BTreeMap<_, _> = committed.iter().map(|row| (row.partition, row)).collect();
+        let committed: HashMap<_, _> = committed.iter().map(|row| (row.partition, row)).collect();
         for &(partition, position) in open {
             let row = committed.get(&partition);
             let position = position.or_else(|| row.and_then(|row| row.offset));

@@ -3,7 +3,7 @@
 //! A reconnect invalidates its receipts. If a record that it is running or has completed comes back, it adopts the new receipt instead of
 //! running the job again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
@@ -48,7 +48,7 @@ const HELD_MAX: usize = 1000;
 /// How many faulty records are remembered. One that is forgotten is held again.
 const FAULTY_MAX: usize = 10_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct JobId {
     partition: u32,
     offset: i64,
@@ -75,7 +75,7 @@ struct Worker<'a, 'r> {
     running: BTreeMap<JobId, Option<Lease>>,
     unacknowledged: Vec<(JobId, Lease, Outcome)>,
     /// Completed jobs whose lock was lost.
-    orphans: BTreeMap<JobId, (Outcome, Instant)>,
+    orphans: HashMap<JobId, (Outcome, Instant)>,
     /// With `--exec`. A job's key has the time of its start.
     jobs: Option<JobProcesses<(JobId, Instant)>>,
     signals: Option<UnixStream>,
@@ -84,7 +84,7 @@ struct Worker<'a, 'r> {
     /// Records whose command could not run, in the order and with the time of that failure. They stay locked, so that `TAKE` returns others.
     held: Vec<(Instant, (JobId, Lease, Outcome))>,
     /// Records that were held while the command ran for another. For them, 126 and 127 are ordinary failures.
-    faulty: BTreeSet<JobId>,
+    faulty: HashSet<JobId>,
     /// Whether a job has succeeded.
     has_run: bool,
     terminated_at: Option<Instant>,
@@ -152,9 +152,9 @@ impl Run<'_> {
             hasher: RandomState::new(),
             running: BTreeMap::new(),
             unacknowledged: Vec::new(),
-            orphans: BTreeMap::new(),
+            orphans: HashMap::new(),
             held: Vec::new(),
-            faulty: BTreeSet::new(),
+            faulty: HashSet::new(),
             has_run: false,
             terminated_at: None,
             signalled_at: None,

@@ -5,6 +5,8 @@ use std::fmt::{Debug, UpperExp};
 
 use regex_lite::Regex;
 
+use crate::ordered::CollectTree;
+
 /// A regular expression for whole topic names, in which a comma also separates alternatives.
 pub(super) fn topic_pattern(text: &str) -> Result<Regex, String> {
     let pattern = text.replace(',', "|").replace(' ', "");
@@ -22,7 +24,7 @@ impl<'a> Properties<'a> {
             pairs
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.as_str()))
-                .collect(),
+                .collect_tree(),
         )
     }
 

@@ -16,6 +16,7 @@ use crate::storage::recovery::is_possible_recovery_point;
 use super::{Check, What};
 use crate::dump::Error;
 use crate::dump::segment::{Damage, Event, Segment, Summary, bases};
+use crate::ordered::CollectTree;
 
 /// The check of one partition.
 struct Partition<'p, 'c, F: Fs> {
@@ -170,7 +171,7 @@ impl<F: Fs> Partition<'_, '_, F> {
             FileKind::Log(base) => Some((base, entry.modified_ms?)),
             _ => None,
         });
-        Ok(times.collect())
+        Ok(times.collect_tree())
     }
 
     fn producers(&mut self) -> Result<(), Error> {

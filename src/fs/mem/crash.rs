@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use super::node::FileNode;
 use super::{DirNode, Effect, MemFs, Names, Node, SharedDir, SharedFile};
+use crate::ordered::CollectTree;
 
 impl MemFs {
     /// The file system after a power cut: what was synced, and of the rest any subset. `choose(n)` gives a number below n and is asked for
@@ -81,7 +82,7 @@ impl Crash<'_> {
         let kept: Names = names
             .iter()
             .map(|(name, node)| (name.clone(), self.node(node)))
-            .collect();
+            .collect_tree();
         Rc::new(RefCell::new(DirNode {
             live: kept.clone(),
             durable: kept,
@@ -123,7 +124,7 @@ impl Copies {
             let copies = names
                 .iter()
                 .map(|(name, node)| (name.clone(), self.node(node)));
-            copies.collect()
+            copies.collect_tree()
         });
         *copy.borrow_mut() = DirNode { live, durable };
         copy

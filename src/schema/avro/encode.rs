@@ -6,6 +6,7 @@ use super::super::number;
 use super::super::wire::{Guid, put_long, put_size};
 use super::logical::{Logical, byte_string};
 use super::types::{Field, Kind, Type, TypeId, Types, split_name};
+use crate::ordered::SharedSort;
 
 /// Defaults can make a record much larger than its JSON.
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -226,7 +227,7 @@ impl Encoder<'_> {
                 }
             }
         }
-        all.sort_by_key(|candidate| candidate.fit);
+        all.order_by_key(|candidate| candidate.fit);
         all
     }
 }

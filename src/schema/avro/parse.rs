@@ -1,6 +1,6 @@
 //! Parses an Avro schema, and prints its templates in the same pass with the member order of the Java library.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::super::dialect::Texts;
 use super::super::json::{self, Json, Order};
@@ -180,7 +180,7 @@ impl Parser {
     }
 
     fn union(&mut self, branches: &[Json], space: &str) -> Result<TypeId, Error> {
-        let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
+        let (mut ids, mut names) = (Vec::new(), HashSet::new());
         self.push("[");
         for branch in branches {
             if matches!(branch, Json::Array(_)) {

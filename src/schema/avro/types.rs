@@ -1,6 +1,6 @@
 //! A parsed Avro schema.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::super::json::Json;
 use super::super::limits::{self, Error, STEPS_MAX, quoted, refuse};
@@ -90,7 +90,7 @@ pub(in crate::schema) struct Types {
     /// Of the whole schema.
     pub(super) template: Template,
     /// For each named type, its keyword and the members after its name and namespace.
-    pub(super) definitions: BTreeMap<TypeId, (String, Template)>,
+    pub(super) definitions: HashMap<TypeId, (String, Template)>,
 }
 
 impl Types {

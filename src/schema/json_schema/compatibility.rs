@@ -1,6 +1,6 @@
 //! Whether a reader's JSON Schema accepts all that a writer's does, judged keyword by keyword.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
 
 use super::super::comparison::Comparison;
@@ -8,6 +8,7 @@ use super::super::json::{Json, Order};
 use super::super::limits::quoted;
 use super::documents::{Documents, Targets};
 use super::shape::{Node, Shape};
+use crate::ordered::CollectTree;
 
 static ANYTHING: Json = Json::Bool(true);
 
@@ -246,7 +247,7 @@ impl<'a> Check<'a> {
             problems.clear();
             // Each entry is a subschema that needs a partner, and the entry that would take its present one.
             let mut queue = vec![(start, None)];
-            let mut seen = BTreeSet::new();
+            let mut seen = HashSet::new();
             for entry in 0.. {
                 let Some((&(own, _), node)) = queue
                     .get(entry)
@@ -410,7 +411,7 @@ impl<'a> Check<'a> {
             .items()
             .iter()
             .map(|value| self.canonical(value))
-            .collect();
+            .collect_tree();
         let missing = some
             .items()
             .iter()
@@ -493,7 +494,7 @@ impl<'a> Check<'a> {
                 &format_args!("{place}/properties/{}", Name(name)),
             );
         }
-        let required: BTreeSet<_> = required.iter().filter_map(Json::as_str).collect();
+        let required: BTreeSet<_> = required.iter().filter_map(Json::as_str).collect_tree();
         for name in read_required
             .iter()
             .filter_map(Json::as_str)

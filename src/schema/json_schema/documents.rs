@@ -1,6 +1,6 @@
 //! A JSON Schema with its references: the form of its keywords, and the target of each `$ref`. Nothing is fetched.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use url::Url;
 
@@ -70,7 +70,7 @@ struct Located<'a> {
 struct Walk<'a> {
     seen: HashSet<*const Json>,
     /// Schemas by reference name and `$id`: as written, as URLs, and by the last segment.
-    resources: BTreeMap<&'a str, Located<'a>>,
+    resources: HashMap<&'a str, Located<'a>>,
     by_url: HashMap<Url, Located<'a>>,
     by_last_segment: HashMap<&'a str, Located<'a>>,
     bases: Vec<Url>,

@@ -1,6 +1,6 @@
 //! Adapts files that Confluent accepts to our parser and compiler, which are stricter. The stored text is never changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use prost_reflect::prost_types::field_descriptor_proto::Label;
 use prost_reflect::prost_types::{
@@ -11,6 +11,7 @@ use prost_reflect::{FieldDescriptor, FileDescriptor, Syntax};
 
 use super::descriptor::json_name;
 use super::{options, print, visit};
+use crate::ordered::{CollectTree, SharedSort};
 
 /// Stands for a dash while the parser runs.
 pub(super) const DASH: &str = "_0dash0_";
@@ -75,7 +76,7 @@ pub(super) fn for_compiler(file: &mut FileDescriptorProto, compiled: CompiledOpt
     let zero_first = |enums: &mut [EnumDescriptorProto]| {
         for of in enums.iter_mut().filter(|_| is_proto3) {
             if of.value.first().is_some_and(|first| first.number() < 0) {
-                of.value.sort_by_key(|value| value.number() != 0);
+                of.value.order_by_key(|value| value.number() != 0);
             }
         }
     };
@@ -88,7 +89,7 @@ pub(super) fn for_compiler(file: &mut FileDescriptorProto, compiled: CompiledOpt
             .field
             .iter()
             .map(|field| field.name().replace('_', "").to_lowercase());
-        has_similar_names |= names.collect::<BTreeSet<_>>().len() < message.field.len();
+        has_similar_names |= names.collect_tree::<BTreeSet<_>>().len() < message.field.len();
     });
     visit::options(file, &mut |_, options| {
         options
@@ -104,7 +105,7 @@ pub(super) fn for_compiler(file: &mut FileDescriptorProto, compiled: CompiledOpt
 
 /// Only a well-formed entry becomes one, because `prost-reflect` panics on others.
 fn mark_map_entries(message: &mut DescriptorProto) {
-    let mut nested: BTreeMap<_, _> = message
+    let mut nested: HashMap<_, _> = message
         .nested_type
         .iter_mut()
         .map(|inner| (inner.name().to_owned(), inner))

@@ -7,6 +7,7 @@ use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, Oneof
 use super::super::comparison::Comparison;
 use super::adapt::is_proto3;
 use super::compile::File;
+use crate::ordered::CollectTree;
 
 pub(in crate::schema) fn reads(reader: &File, writer: &File, comparison: &mut Comparison) -> bool {
     let (reader, writer) = (&reader.root, &writer.root);
@@ -61,7 +62,7 @@ fn compare_messages(
     let read_oneofs: BTreeSet<_> = reader
         .oneofs()
         .map(|oneof| oneof.name().to_owned())
-        .collect();
+        .collect_tree();
     for written in writer.fields() {
         let (read, place) = (reader.get_field(written.number()), written.full_name());
         let name = |field| oneof(field).map(|oneof| oneof.name().to_owned());

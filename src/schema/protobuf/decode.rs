@@ -16,6 +16,7 @@ use super::super::json;
 use super::super::limits::{self, Error, STEPS_MAX};
 use super::super::wire::Framed;
 use super::compile::{File, invalid};
+use crate::ordered::CollectTree;
 
 /// The messages of `google.protobuf` that have their own form in JSON.
 const WELL_KNOWN: &str = "Any BoolValue BytesValue DoubleValue Duration Empty FieldMask FloatValue Int32Value Int64Value ListValue StringValue Struct Timestamp UInt32Value UInt64Value Value";
@@ -144,7 +145,7 @@ impl Printer {
                     Some(name) => (name.to_owned(), value),
                     None => (Value::from(key.clone()).to_string(), value),
                 });
-                for (name, value) in named.collect::<BTreeMap<_, _>>() {
+                for (name, value) in named.collect_tree::<BTreeMap<_, _>>() {
                     json::write_name(&name, &mut self.out);
                     self.value(value, &entry.map_entry_value_field().kind(), depth + 1)?;
                 }

@@ -12,6 +12,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value}
 use super::super::limits::{Error, refuse};
 use super::options::{self, literal};
 use super::visit;
+use crate::ordered::{CollectTree, SharedSort};
 
 /// Confluent prints these options of a descriptor first, and the others by number.
 const FIRST_OPTIONS: [&str; 8] = [
@@ -47,7 +48,7 @@ pub(super) fn read(bytes: &[u8], pool: &DescriptorPool) -> Result<FileDescriptor
 
 pub(super) fn order_options(file: &mut FileDescriptorProto) {
     visit::options(file, &mut |_, all| {
-        all.sort_by_key(|option| {
+        all.order_by_key(|option| {
             FIRST_OPTIONS
                 .iter()
                 .take_while(|name| !options::is_named(option, name))
@@ -79,7 +80,7 @@ pub(super) fn unshadowed(mut name: String, scopes: &BTreeSet<String>) -> String 
 pub(super) fn inner_scopes(file: &FileDescriptorProto, pool: &DescriptorPool) -> BTreeSet<String> {
     let messages = file.message_type.iter().map(DescriptorProto::name);
     let enums = file.enum_type.iter().map(EnumDescriptorProto::name);
-    let mut names: BTreeSet<_> = messages.chain(enums).map(str::to_owned).collect();
+    let mut names: BTreeSet<_> = messages.chain(enums).map(str::to_owned).collect_tree();
     names.extend(file.package().split('.').skip(1).map(str::to_owned));
     names.extend(file.service.iter().map(|of| of.name().to_owned()));
     names.extend(pool.services().map(|of| of.name().to_owned()));

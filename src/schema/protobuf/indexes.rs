@@ -10,6 +10,7 @@ use super::super::dialect::Dialect;
 use super::super::limits::{self, Error};
 use super::super::wire::take_size;
 use super::{options, visit};
+use crate::ordered::SharedSort;
 
 /// Whether the parser made this message for a `map<>`. The options of a declared message are still uninterpreted.
 pub(super) fn is_implied(message: &DescriptorProto) -> bool {
@@ -22,7 +23,7 @@ pub(super) fn is_implied(message: &DescriptorProto) -> bool {
 /// Makes the positions in the descriptor equal to Confluent's indexes.
 pub(super) fn move_implied_entries_last(file: &mut FileDescriptorProto) {
     visit::messages(&mut file.message_type, &mut |message| {
-        message.nested_type.sort_by_key(is_implied);
+        message.nested_type.order_by_key(is_implied);
     });
 }
 

@@ -3,7 +3,7 @@
 //! The layout of [`Dialect::Legacy`] must not change: lookups use it to find the versions that 0.4.0 stored.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
@@ -18,6 +18,7 @@ use super::super::limits::{self, Error, NAME_BYTES_MAX, quoted, refuse};
 use super::indexes::is_implied;
 use super::options::{self, indent, literal};
 use super::spelling::{Position, Spelling};
+use crate::ordered::{CollectTree, SharedSort};
 
 /// Reserved or extension ranges of a message or enum. The compiler compares each with every member.
 const RANGES_MAX: usize = 1000;
@@ -109,12 +110,12 @@ impl<'a> Nested<'a> {
     fn new(messages: &'a [DescriptorProto], folds_entries: bool) -> Self {
         Self {
             folds_entries,
-            left: messages.iter().enumerate().collect(),
+            left: messages.iter().enumerate().collect_tree(),
             positions: messages
                 .iter()
                 .map(DescriptorProto::name)
                 .zip(0..)
-                .collect(),
+                .collect_tree(),
         }
     }
 
@@ -178,7 +179,7 @@ fn statements(keyword: &str, items: impl IntoIterator<Item = String>) -> String 
 
 /// Joins the items that shared a statement in the text.
 fn listed(keyword: &str, mut items: Vec<Item>) -> String {
-    items.sort_by_key(|item| item.statement);
+    items.order_by_key(|item| item.statement);
     let groups = items.chunk_by(|a, b| a.statement.is_some() && a.statement == b.statement);
     let lines = groups.map(|group| {
         let texts: Vec<_> = group.iter().map(|item| &*item.text).collect();
@@ -286,7 +287,7 @@ impl Printer<'_> {
         let imports = file.dependency.iter().zip(0..);
         let imports = imports.map(|(name, index)| (file.public_dependency.contains(&index), name));
         let mut imports = self.sorted(imports, |import| import.1);
-        imports.sort_by_key(|import| import.0);
+        imports.order_by_key(|import| import.0);
         let imports = imports.into_iter().map(|(is_public, name)| {
             let public = if is_public { "public " } else { "" };
             format!("{public}{}", literal(name.as_bytes()))
@@ -501,7 +502,7 @@ impl Printer<'_> {
 
     fn extends(&self, mut members: Vec<Member>, scope: &str) -> Text {
         if !self.is_legacy {
-            let mut ranks = BTreeMap::new();
+            let mut ranks = HashMap::new();
             for (rank, member) in members.iter().enumerate() {
                 ranks.entry(member.field.extendee()).or_insert(rank);
             }

@@ -1,6 +1,6 @@
 //! What Confluent's printing keeps of a text, but a descriptor does not: which ranges share a statement, and how a fraction is written.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -27,9 +27,9 @@ mod tag {
 pub(super) struct Spelling<'a> {
     lines: Vec<&'a str>,
     /// The spans of each path, in the order of the text.
-    spans: BTreeMap<&'a [i32], Vec<&'a [i32]>>,
-    statements: BTreeMap<usize, Position>,
-    defaults: BTreeMap<usize, &'a str>,
+    spans: HashMap<&'a [i32], Vec<&'a [i32]>>,
+    statements: HashMap<usize, Position>,
+    defaults: HashMap<usize, &'a str>,
 }
 
 fn address<T>(element: &T) -> usize {

@@ -13,6 +13,7 @@ use crate::session::request::Event;
 use super::fault::{Fault, mark_filtered, object};
 use super::topics::write_config;
 use super::{Context, JSON, Step, parameters};
+use crate::ordered::SharedSort;
 
 /// Transactions in a response, and partitions listed for each.
 const TRANSACTIONS_MAX: usize = 1000;
@@ -114,7 +115,7 @@ pub(super) fn transactions<F: Fs>(
 ) -> Result<Vec<u8>, Fault> {
     let [] = parameters::named(query, [])?;
     let mut open: Vec<_> = caller.open_transactions().collect();
-    open.sort_by_key(|txn| txn.started_ms);
+    open.order_by_key(|txn| txn.started_ms);
     Ok(object(|list| {
         list.number("count", open.len());
         list.objects(

@@ -27,6 +27,7 @@ use super::parameters::Value;
 use super::pieces::{begin_list, end_list};
 use super::topics::write_offline;
 use super::{Client, Context, Started, Step, parameters};
+use crate::ordered::SharedSort;
 
 /// Records of one answer.
 pub(super) const RECORDS_MAX: u64 = 1000;
@@ -271,7 +272,7 @@ impl Asked {
         if covered.is_end && !has_news && may_come && caller.now().mono < self.until {
             return Ok(None);
         }
-        self.places.sort_by_key(|place| place.is_seen);
+        self.places.order_by_key(|place| place.is_seen);
         let places = self.offline.iter().chain(&self.places);
         let next = places.map(|place| format!("{}:{}", place.partition, place.next));
         let offline = self.offline.iter().map(|place| place.partition);

@@ -19,6 +19,7 @@ use super::errors::{ErrorFields, code_of};
 use super::groups::{client_host, state_name};
 use super::slices::Element;
 use super::{Context, Step, as_millis, owned_ids};
+use crate::ordered::CollectTree;
 
 /// The `member_type` of a member that uses the consumer protocol.
 const CONSUMER_MEMBER: i8 = 1;
@@ -82,7 +83,7 @@ pub(super) fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
         let numbers = topic.partitions.iter();
         numbers.map(|number| (topic.topic_id, number.cast_unsigned()))
     });
-    partitions.collect()
+    partitions.collect_tree()
 }
 
 fn by_topic(partitions: &PartitionSet) -> Vec<TopicPartitions> {

@@ -22,6 +22,7 @@ use super::consumer_groups::partition_set;
 use super::errors::{ErrorFields, invalid_request};
 use super::fetch::write_spliced;
 use super::{Client, Context, Step, as_millis, millis, throttle_time_ms};
+use crate::ordered::CollectTree;
 
 /// The epochs that open and close a session.
 const OPEN: i32 = 0;
@@ -180,7 +181,7 @@ impl PendingShare {
         }
         let caller = &mut context.caller;
         // As in Kafka, the last entry of a repeated partition counts.
-        for (id, batches) in partitions(topics).collect::<BTreeMap<_, _>>() {
+        for (id, batches) in partitions(topics).collect_tree::<BTreeMap<_, _>>() {
             let mut acknowledged = Ok(false);
             if self.fetch.is_none() || !batches.is_empty() {
                 acknowledged = parse_acks(batches, may_renew)

@@ -27,6 +27,7 @@ use crate::work;
 use super::errors::{ErrorFields, invalid_request};
 use super::topic_ids::NO_ID;
 use super::{Context, Step, configs, once, target, unique};
+use crate::ordered::{CollectTree, SharedSort};
 
 /// A topic of a Metadata response.
 struct Found {
@@ -62,7 +63,7 @@ pub(super) fn metadata<F: Fs>(
                 }));
             }
             // Refused ids come last.
-            found.sort_by_key(|topic| topic.name.is_none());
+            found.order_by_key(|topic| topic.name.is_none());
             let topics = found
                 .iter()
                 .map(|topic| describe_topic(topic, with_operations, context));
@@ -354,7 +355,7 @@ pub(super) fn describe_in_pages<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let caller = &context.caller;
-    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
+    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect_tree();
     let from = request.cursor.clone().unwrap_or_default();
     let is_stray =
         request.cursor.is_some() && !named.is_empty() && !named.contains(from.topic_name);

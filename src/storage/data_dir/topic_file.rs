@@ -12,6 +12,7 @@ use crate::fs::Fs;
 use crate::storage::Error;
 
 use super::{PARTITIONS_MAX, TOPICS, is_topic_name, read_text};
+use crate::ordered::SharedSort;
 
 /// What the file of a topic says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -204,7 +205,7 @@ pub fn topics_of<F: Fs>(fs: &F, root: &Path) -> Result<Vec<TopicFile>, Error> {
             topics.push(topic);
         }
     }
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.order_by(|a, b| a.name.cmp(&b.name));
     Ok(topics)
 }
 

@@ -16,6 +16,7 @@ use super::checkpoints::{RECOVERY_POINT, SPARE, TMP, remove_if_there};
 use super::deletion::Deletion;
 use super::topic_file::{Found, TopicFile};
 use super::{DataDir, TOPICS, exists, is_topic_name, parse_partition_dir, partition_dir_name};
+use crate::ordered::SharedSort;
 
 /// What a start found.
 #[derive(Debug, Default)]
@@ -406,7 +407,7 @@ impl<F: Fs> DataDir<F> {
 
     pub(super) fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, Error> {
         let mut entries = self.fs.read_dir(dir).map_err(Error::io("listing", dir))?;
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.order_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 

@@ -1,6 +1,6 @@
 //! Copies the journal's entries back into their segments.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +14,7 @@ use crate::storage::names::{FileKind, file_kind, segment_file};
 
 use super::entry::{Entry, Salt, entries, find_salt};
 use super::files::{FILE_BYTES, remove};
+use crate::ordered::SharedSort;
 
 /// The partitions that may lack acknowledged records because their replay failed, with the cause.
 type Failures = BTreeMap<(String, u32), Error>;
@@ -38,7 +39,7 @@ pub(crate) struct Replayed {
     /// If synced entries are damaged, the partitions that have an entry after them. Their own logs show what they lost.
     pub(crate) after_damage: Option<Partitions>,
     /// The end offset of each partition's replayed entries.
-    pub(crate) ends: BTreeMap<(String, u32), i64>,
+    pub(crate) ends: HashMap<(String, u32), i64>,
 }
 
 impl Replayed {
@@ -229,7 +230,7 @@ impl<'a, F: Fs> Contents<'a, F> {
         partitions
             .into_iter()
             .map(move |((topic, partition), mut entries)| {
-                entries.sort_by_key(|entry| entry.position);
+                entries.order_by_key(|entry| entry.position);
                 Redo {
                     contents: self,
                     topic,

@@ -11,6 +11,7 @@ use std::path::Path;
 use crate::format::Layout;
 use crate::format::batch::{BATCH_BYTES_MAX, BatchHead, HEAD_BYTES, marker, marker_outcome};
 use crate::fs::{Fs, OpenMode, read_file};
+use crate::ordered::SharedSort;
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::Aborted;
 use crate::storage::data_dir::cleaned_end;
@@ -367,7 +368,7 @@ impl Scan {
                 );
             }
         }
-        self.found.losses.sort_by_key(|loss| loss.offset);
+        self.found.losses.order_by_key(|loss| loss.offset);
         self.found
     }
 }

@@ -19,6 +19,7 @@ use crate::broker::groups::share::snapshot::{Replayed, record_key};
 use crate::broker::groups::share::spans::ShareId;
 use crate::clock::Clock;
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 use crate::record::Isolation;
 use crate::work::{self, Budget};
 
@@ -48,7 +49,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let missing = (0..)
             .zip(keys)
             .filter(|(number, _)| !known.contains_key(number));
-        let mut starts: BTreeMap<_, _> = missing.map(|(_, &key)| (key, 0)).collect();
+        let mut starts: BTreeMap<_, _> = missing.map(|(_, &key)| (key, 0)).collect_tree();
         for (&key, start) in &mut starts {
             *start = match self.store.log(key).filter(|log| log.is_offline()) {
                 Some(log) => spec.lower_bound(log.log_start_offset(), log.read_end(isolation)),

@@ -13,6 +13,7 @@ use crate::broker::store::Store;
 
 use crate::broker::transactions::{Transaction, generated_id};
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::Error;
 
@@ -175,6 +176,6 @@ impl<F: Fs> Store<F> {
         txn.partitions = std::mem::take(&mut txn.partitions)
             .into_iter()
             .filter(is_unfinished)
-            .collect();
+            .collect_tree();
     }
 }

@@ -17,6 +17,7 @@ use crate::api::{
 };
 use crate::broker::groups::events;
 use crate::broker::groups::view::{AnyView, GroupView, MemberSession, owner_name};
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
 
 /// Answers to parked requests.
@@ -404,7 +405,7 @@ impl Classic {
             let topics = protocol.and_then(|(_, metadata)| subscribed(metadata));
             let session = MemberSession {
                 instance: member.instance.as_deref(),
-                topics: topics.into_iter().flatten().collect(),
+                topics: topics.into_iter().flatten().collect_tree(),
                 timeout: Some(member.session),
                 rebalance_timeout: Some(member.rebalance),
                 expires: (!is_parked).then_some(member.expires),
@@ -414,7 +415,7 @@ impl Classic {
             };
             (&**id, session)
         });
-        Some(sessions.collect())
+        Some(sessions.collect_tree())
     }
 
     pub(in crate::broker) fn view(&self, group: &str) -> Option<AnyView<'_>> {

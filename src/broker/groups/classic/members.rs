@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::ConnectionId;
+use crate::ordered::CollectTree;
 use crate::work;
 
 /// Estimated overhead of a member.
@@ -58,7 +59,7 @@ impl Member {
 
     /// The distinct names of its protocols.
     fn protocol_names(&self) -> BTreeSet<&Rc<str>> {
-        self.protocols.iter().map(|(name, _)| name).collect()
+        self.protocols.iter().map(|(name, _)| name).collect_tree()
     }
 
     /// When its session ends. It does not end while a request is parked.

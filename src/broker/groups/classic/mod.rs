@@ -17,7 +17,7 @@ pub(in crate::broker) mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub(in crate::broker) struct Classic {
     /// Answers to parked requests.
     answers: group::Answers,
     /// The group and member of each connection's parked request.
-    parked: BTreeMap<ConnectionId, (Rc<str>, Rc<str>)>,
+    parked: HashMap<ConnectionId, (Rc<str>, Rc<str>)>,
     /// Makes ids of members differ from those before a restart.
     seed: i64,
     /// How many ids were given out.

@@ -19,6 +19,7 @@ use crate::broker::groups::classic::migration::{
 };
 use crate::broker::groups::configs::GroupConfigs;
 use crate::broker::registry::Topics;
+use crate::ordered::CollectTree;
 
 impl HeartbeatGroups {
     /// `JoinGroup`. `id` is the member's id, or a new one if it has none.
@@ -211,7 +212,7 @@ impl HeartbeatGroups {
             members.push(MigratingMember {
                 id: member.id,
                 profile: member.profile,
-                assigned: group.by_name(held.collect()),
+                assigned: group.by_name(held.collect_tree()),
                 owned: Partitions::new(),
             });
         }

@@ -1,6 +1,6 @@
 //! The members of one group: joining, fencing, leaving, and their description.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use crate::broker::groups::configs::GroupConfigs;
 use crate::broker::groups::events;
 use crate::broker::groups::ownership::{Assignor, Ownership, Topics};
 use crate::broker::groups::view::{AnyView, GroupView, MemberSession, owner_name};
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
 
 /// Orders the members by joining. The successor of a static member inherits it.
@@ -66,7 +67,7 @@ pub(super) struct Tally {
     pub(super) regexes: isize,
     pub(super) classic_members: isize,
     /// How many of the classic members support each protocol.
-    pub(super) classic_protocols: BTreeMap<String, isize>,
+    pub(super) classic_protocols: HashMap<String, isize>,
 }
 
 impl Tally {
@@ -103,8 +104,8 @@ pub(super) struct Group {
     pub(super) assignment_epoch: i32,
     pub(super) members: BTreeMap<MemberKey, Member>,
     pub(super) tally: Tally,
-    by_id: BTreeMap<Rc<str>, MemberKey>,
-    by_instance: BTreeMap<String, MemberKey>,
+    by_id: HashMap<Rc<str>, MemberKey>,
+    by_instance: HashMap<String, MemberKey>,
     pub(super) ownership: Ownership<MemberKey, TopicUuid>,
     /// The names of the subscribed topics that exist, and of those that a member has yet to revoke.
     pub(super) topics: BTreeMap<TopicUuid, Rc<str>>,
@@ -376,7 +377,7 @@ impl HeartbeatGroups {
             let deadline = self.shared.deadlines.get(&(Rc::clone(&group.name), key));
             let session = MemberSession {
                 instance: profile.instance.as_deref(),
-                topics: profile.topics.iter().map(String::as_str).collect(),
+                topics: profile.topics.iter().map(String::as_str).collect_tree(),
                 regex: Some(&*profile.regex).filter(|regex| !regex.is_empty()),
                 timeout: member.own_session_timeout().or(Some(timeout)),
                 rebalance_timeout: (!group.is_share)
@@ -388,7 +389,7 @@ impl HeartbeatGroups {
             };
             (&*member.id, session)
         });
-        Some(sessions.collect())
+        Some(sessions.collect_tree())
     }
 
     pub(in crate::broker) fn view(&self, group: &str) -> Option<AnyView<'_>> {
@@ -478,7 +479,7 @@ impl<'a> GroupView<'a> for &'a Group {
             .iter()
             .filter(|(id, _)| resolved.as_ref().is_none_or(|ids| ids.contains(*id)))
             .map(|(_, name)| &**name);
-        Some(named.map(String::as_str).chain(matched).collect())
+        Some(named.map(String::as_str).chain(matched).collect_tree())
     }
 
     fn owner(&self, (_, topic): (&str, TopicUuid), partition: u32) -> Option<String> {

@@ -8,6 +8,7 @@ use super::HeartbeatGroups;
 use super::group::{Group, MemberKey};
 use crate::api::{GroupFault, Heartbeat, HeartbeatReply, Membership, PartitionSet};
 use crate::broker::groups::ownership::Assignor;
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
 
 impl Group {
@@ -135,7 +136,7 @@ impl Group {
         };
         let held = self.ownership.held(key).map(|(partition, _)| partition);
         held.filter(|held| !member.revoking.contains(held))
-            .collect()
+            .collect_tree()
     }
 
     pub(super) fn fill_reply(
@@ -184,7 +185,7 @@ impl Group {
             .flat_map(|member| member.shared_topics.iter());
         topics
             .flat_map(|(&id, &count)| (0..count).map(move |number| (id, number)))
-            .collect()
+            .collect_tree()
     }
 }
 

@@ -7,6 +7,7 @@ use regex_lite::{Regex, RegexBuilder};
 use crate::api::{ClassicProfile, Heartbeat, HeartbeatFault, MemberProfile, RequestError, quoted};
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::groups::ownership::Assignor;
+use crate::ordered::CollectTree;
 
 /// Estimated overhead of a member.
 const MEMBER_BYTES: usize = 2048;
@@ -109,7 +110,7 @@ pub(super) fn updated(old: &MemberProfile, request: &Heartbeat<'_>) -> Option<Me
     let keep = |new: Option<&str>, old: Option<&str>| new.or(old).map(str::to_owned);
     let topics: Option<BTreeSet<String>> = request
         .topics
-        .map(|names| names.iter().map(|&name| name.into()).collect());
+        .map(|names| names.iter().map(|&name| name.into()).collect_tree());
     let new = MemberProfile {
         instance: old.instance.clone(),
         rack: keep(request.rack, old.rack.as_deref()),

@@ -17,6 +17,7 @@ use crate::api::MemberProfile;
 use crate::broker::groups::configs::GroupConfigs;
 use crate::broker::groups::metadata::Replayed;
 use crate::broker::registry::Topics;
+use crate::ordered::SharedSort;
 use crate::storage::data_dir::TopicUuid;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -164,7 +165,7 @@ impl HeartbeatGroups {
             let session_timeout = configs.timing(&name, false, 0).session_timeout;
             // After a partial write, two records can claim a partition or a position. The newer one is right.
             let mut members: Vec<_> = members.into_iter().collect();
-            members.sort_by_key(|(_, record)| Reverse(record.epoch));
+            members.order_by_key(|(_, record)| Reverse(record.epoch));
             for (id, record) in members {
                 let key = record.order;
                 if group.members.contains_key(&key)

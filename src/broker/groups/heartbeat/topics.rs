@@ -1,6 +1,6 @@
 //! Resolves subscribed names and regexes to the topics that exist.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::HeartbeatGroups;
 use super::group::{Group, Member, MemberKey};
@@ -82,7 +82,7 @@ impl Group {
             Some(key) => self.members.range_mut(key..=key),
             None => return,
         };
-        let mut by_regex = BTreeMap::new();
+        let mut by_regex = HashMap::new();
         let mut is_changed = false;
         let mut by_subscription: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (&key, member) in members {

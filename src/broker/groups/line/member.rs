@@ -1,6 +1,6 @@
 //! One consumer: its partitions, its position in each, and the records that it has not acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use super::unacked::{RunCount, Unacked};
 use crate::api::{AckMode, Consume, PartitionKey, RequestError, StartAt};
 use crate::broker::groups::view::host_of;
 use crate::broker::groups::{ConsumeId, SubscriptionId};
+use crate::ordered::SharedSort;
 use crate::record::{Isolation, Records};
 
 /// A partition that a member has.
@@ -83,7 +84,7 @@ pub(in crate::broker) struct Member {
     /// By number.
     pub(in crate::broker) held: Vec<Held>,
     /// Partitions that it lost and was not told about. If one returns before that, its position and unacknowledged records are kept.
-    parted: BTreeMap<u32, Held>,
+    parted: HashMap<u32, Held>,
     /// The place in `held` that is looked at first.
     turn: usize,
     inflight: u64,
@@ -156,7 +157,7 @@ impl Member {
             .held
             .extract_if(.., |held| !keeps(held.number))
             .collect();
-        self.held.sort_by_key(|held| held.number);
+        self.held.order_by_key(|held| held.number);
         lost.into_iter()
             .filter_map(|held| Some((held.number, self.release(held)?)))
             .collect()

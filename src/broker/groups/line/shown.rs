@@ -8,6 +8,7 @@ use crate::api::{DescribedMember, GroupKind, GroupMember, GroupState, GroupSumma
 use crate::broker::groups::classic::consumer_protocol::{CONSUMER, encode};
 use crate::broker::groups::view::{AnyView, GroupView};
 use crate::broker::groups::{Groups, Member};
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
 
 impl Groups {
@@ -50,7 +51,7 @@ impl Groups {
         let consumed = self
             .subscriptions_of(group)
             .map(|subscription| &*subscription.topic);
-        consumed.chain(self.committed.topics(group)).collect()
+        consumed.chain(self.committed.topics(group)).collect_tree()
     }
 }
 
@@ -95,7 +96,7 @@ impl<'a> GroupView<'a> for LineView<'a> {
     }
 
     fn subscribed(&self) -> Option<BTreeSet<&'a str>> {
-        Some(self.topics().into_iter().collect())
+        Some(self.topics().into_iter().collect_tree())
     }
 
     fn owner(&self, (topic, _): (&str, TopicUuid), partition: u32) -> Option<String> {

@@ -5,6 +5,8 @@
 
 use std::cmp::Reverse;
 
+use crate::ordered::SharedSort;
+
 /// Gives every partition an owner, as a place in the list of members.
 ///
 /// `owners` has the owner of each partition so far; `None` where there is none, or one that has left. The result has `None` only where
@@ -39,7 +41,7 @@ fn shares(counts: &[usize], partitions: usize) -> Vec<usize> {
     };
     let mut shares = vec![least; members];
     let mut order: Vec<usize> = (0..members).collect();
-    order.sort_by_key(|&member| Reverse(counts.get(member).copied()));
+    order.order_by_key(|&member| Reverse(counts.get(member).copied()));
     for member in order.into_iter().take(partitions % members) {
         if let Some(share) = shares.get_mut(member) {
             *share += 1;

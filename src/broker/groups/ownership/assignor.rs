@@ -1,9 +1,11 @@
 //! The server-side assignors. Applied to its own result, each changes nothing, so targets need not be stored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
 
 use super::assignment;
 use super::subscriptions::Subscriptions;
+use crate::ordered::{CollectTree, SharedSort};
 use crate::work;
 
 /// The work of assigning, for each partition, candidate and topic of a subscription.
@@ -65,7 +67,7 @@ impl Loads {
             .iter()
             .flat_map(least)
             .map(|&(_, load, member)| (load, member))
-            .collect();
+            .collect_tree();
         work::charge(found.len() * work::ITEM);
         found
     }
@@ -86,7 +88,7 @@ impl Assignor {
     }
 
     /// A target for each partition of each subscribed topic, in order.
-    pub(super) fn assign<M: Copy + Ord, T: Copy + Ord>(
+    pub(super) fn assign<M: Copy + Ord + Hash, T: Copy + Ord + Hash>(
         self,
         subscriptions: &Subscriptions<M, T>,
         previous: &BTreeMap<(T, u32), M>,
@@ -137,7 +139,7 @@ impl Assignor {
             .iter()
             .enumerate()
             .map(|(index, &(id, load))| (id, load, index))
-            .collect();
+            .collect_tree();
         match self {
             Self::Range => topics
                 .values_mut()
@@ -177,7 +179,7 @@ fn balance_equal<'a>(topics: impl Iterator<Item = &'a mut Topic>, members: usize
         .flat_map(|topic| topic.owners.iter_mut().enumerate())
         .collect();
     // Interleaving the topics spreads each of them over the members.
-    slots.sort_by_key(|(number, _)| *number);
+    slots.order_by_key(|(number, _)| *number);
     let owners: Vec<_> = slots.iter().map(|(_, owner)| **owner).collect();
     for ((_, slot), owner) in slots.into_iter().zip(assignment::assign(&owners, members)) {
         *slot = owner;
@@ -186,7 +188,7 @@ fn balance_equal<'a>(topics: impl Iterator<Item = &'a mut Topic>, members: usize
 
 /// Gives free partitions to the least loaded subscriber, then moves partitions while that narrows a difference.
 fn balance_unequal(mut topics: Vec<&mut Topic>, mut loads: Loads) {
-    topics.sort_by_key(|topic| topic.subscribers);
+    topics.order_by_key(|topic| topic.subscribers);
     for pass in 0..PASSES_MAX {
         let mut is_changed = pass == 0;
         for topic in &mut topics {

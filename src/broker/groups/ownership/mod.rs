@@ -9,9 +9,12 @@ mod assignor;
 mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
 
 pub(super) use assignor::Assignor;
 use subscriptions::Subscriptions;
+
+use crate::ordered::CollectTree;
 pub(super) use subscriptions::Topics;
 
 /// A partition whose target changed.
@@ -40,7 +43,7 @@ pub(super) struct Ownership<M, T> {
     holders: BTreeMap<(T, u32), Vec<M>>,
 }
 
-impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
+impl<M: Copy + Ord + Hash, T: Copy + Ord + Hash + Default> Ownership<M, T> {
     /// Adds members or replaces their topics. Returns whether those of any changed.
     pub(super) fn subscribe(
         &mut self,
@@ -59,7 +62,7 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
         self.subscriptions
             .iter()
             .flat_map(|(_, topics, _)| topics.keys().copied())
-            .collect()
+            .collect_tree()
     }
 
     /// Removes a member. Returns the partitions that it held.
@@ -147,7 +150,7 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
     pub(super) fn to_revoke(&self, member: M) -> BTreeSet<(T, u32)> {
         let held = self.held(member).map(|(partition, _)| partition);
         held.filter(|&partition| self.target(partition) != Some(member))
-            .collect()
+            .collect_tree()
     }
 
     /// The partitions that the member holds, each with the epoch in which it got it.

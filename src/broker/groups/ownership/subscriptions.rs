@@ -1,6 +1,7 @@
 //! The distinct subscriptions of a group. Most members have the same one, so it is stored and visited once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::Hash;
 use std::rc::Rc;
 
 /// Topics with their partition counts.
@@ -8,12 +9,12 @@ pub(in crate::broker::groups) type Topics<T> = Rc<BTreeMap<T, u32>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions<M, T> {
-    ids: BTreeMap<Topics<T>, u64>,
+    ids: HashMap<Topics<T>, u64>,
     by_id: BTreeMap<u64, (Topics<T>, BTreeSet<M>)>,
-    of_member: BTreeMap<M, u64>,
+    of_member: HashMap<M, u64>,
 }
 
-impl<M: Copy + Ord, T: Ord> Subscriptions<M, T> {
+impl<M: Copy + Ord + Hash, T: Ord + Hash> Subscriptions<M, T> {
     /// Gives the members these topics. Returns whether any had others.
     pub(super) fn set(&mut self, members: impl IntoIterator<Item = M>, topics: &Topics<T>) -> bool {
         let unused = self.by_id.last_key_value().map_or(0, |(id, _)| id + 1);

@@ -1,6 +1,6 @@
 //! Records decoded ahead for TAKE and dead letters, so that taking a batch record by record does not decode it each time.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(in crate::broker) struct Decoded {
 }
 
 /// The records that are read. Each kind is at its own position in a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::broker) enum Kind {
     New,
     Retried,
@@ -31,7 +31,7 @@ pub(in crate::broker) enum Kind {
 
 /// At most one entry for each partition and kind, with the time of its last use.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Cache(BTreeMap<(ShareId, Kind), (Decoded, Duration)>);
+pub(in crate::broker) struct Cache(HashMap<(ShareId, Kind), (Decoded, Duration)>);
 
 impl Cache {
     pub(in crate::broker) fn take(&mut self, id: (ShareId, Kind)) -> Option<Decoded> {

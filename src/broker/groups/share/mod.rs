@@ -11,7 +11,7 @@ mod sessions;
 pub(in crate::broker) mod snapshot;
 pub(in crate::broker) mod spans;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,6 +25,7 @@ use crate::api::{
     invalid_request, quoted,
 };
 use crate::clock::earliest;
+use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
 use spans::{ShareId, Spans};
 
@@ -91,7 +92,7 @@ pub(in crate::broker) struct Shares {
     pub(in crate::broker) spans: Spans,
     pub(in crate::broker) sessions: sessions::Sessions,
     pub(in crate::broker) cache: cache::Cache,
-    takes: BTreeMap<ConnectionId, Rc<PendingTake>>,
+    takes: HashMap<ConnectionId, Rc<PendingTake>>,
     /// When each partition was last served first, as a serial number.
     served: BTreeMap<ShareId, u64>,
     last_served: u64,
@@ -100,7 +101,7 @@ pub(in crate::broker) struct Shares {
     /// The partitions whose stored state is outdated.
     dirty: BTreeSet<ShareId>,
     /// The partitions whose next record may be a delta.
-    chains: BTreeMap<ShareId, snapshot::Chain>,
+    chains: HashMap<ShareId, snapshot::Chain>,
     /// The partitions that may have records for a waiting worker.
     pub(in crate::broker) woken: BTreeSet<ShareId>,
     pub(in crate::broker) counters: ShareCounters,
@@ -123,7 +124,7 @@ impl Shares {
 
     /// The partitions that any group reads.
     pub(in crate::broker) fn partition_keys(&self) -> BTreeSet<PartitionKey> {
-        self.partitions.keys().map(|id| id.key).collect()
+        self.partitions.keys().map(|id| id.key).collect_tree()
     }
 
     pub(in crate::broker) fn contains(&self, group: &str) -> bool {
@@ -315,7 +316,7 @@ impl Shares {
             return;
         };
         let removed = match topic {
-            Some(topic) => group.topics.remove_entry(topic).into_iter().collect(),
+            Some(topic) => group.topics.remove_entry(topic).into_iter().collect_tree(),
             None => std::mem::take(&mut group.topics),
         };
         if topic.is_none() || group.topics.is_empty() && group.unloaded.is_empty() {

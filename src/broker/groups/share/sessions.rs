@@ -1,6 +1,6 @@
 //! Kafka's share sessions. Any connection may use one, and it ends with the connection that opened it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use super::BYTES_MAX;
 use super::spans::Holder;
@@ -22,8 +22,8 @@ pub(in crate::broker) struct Session {
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Sessions {
-    by_key: BTreeMap<SessionKey, Session>,
-    by_connection: BTreeMap<ConnectionId, BTreeSet<SessionKey>>,
+    by_key: HashMap<SessionKey, Session>,
+    by_connection: HashMap<ConnectionId, BTreeSet<SessionKey>>,
     opened: u64,
     /// The partitions of all sessions.
     partitions: usize,

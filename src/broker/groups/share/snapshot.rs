@@ -14,6 +14,7 @@ use super::spans::{ShareId, Span, State};
 use super::{SharePartition, Shares};
 use crate::api::PartitionKey;
 use crate::broker::groups::metadata::{self, Key};
+use crate::ordered::SharedSort;
 use crate::storage::data_dir::TopicUuid;
 use crate::work::{self, Budget};
 
@@ -135,7 +136,7 @@ fn encode<'a>(spans: impl IntoIterator<Item = &'a Span>, offsets: &Range<i64>) -
 /// Joins the ranges that touch or overlap.
 fn merged(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
     ranges.retain(|range| !range.is_empty());
-    ranges.sort_by_key(|range| range.start);
+    ranges.order_by_key(|range| range.start);
     ranges.dedup_by(|later, earlier| {
         let touches = later.start <= earlier.end;
         if touches {

@@ -13,7 +13,7 @@ use crate::work;
 const SPAN_BYTES: usize = 512;
 
 /// A partition as one share group reads it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::broker) struct ShareId {
     /// The number of the group, which is never reused.
     pub(in crate::broker) group: u64,

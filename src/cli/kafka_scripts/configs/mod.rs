@@ -15,6 +15,7 @@ use crate::protocol::wire::messages::configs::{
 use crate::protocol::wire::messages::groups::ListGroupsRequest;
 
 use super::target::{BROKER_WAIT, Target};
+use crate::ordered::SharedSort;
 
 /// Kafka's names for where a value comes from, by their numbers in the protocol.
 const SOURCES: [(i8, &str); 6] = [
@@ -285,7 +286,7 @@ impl Args {
             result
                 .configs
                 .retain(|config| self.all || source_name(config.config_source) == own_source);
-            result.configs.sort_by_key(|config| config.name);
+            result.configs.order_by_key(|config| config.name);
             for config in result.configs {
                 let pair =
                     |name: &str, value: Option<&str>| format!("{name}={}", value.unwrap_or("null"));

@@ -10,6 +10,7 @@ use crate::protocol::wire::messages::security::{
 };
 
 use super::{Change, DEFAULT, Entity, Kind};
+use crate::ordered::SharedSort;
 
 const MATCH_NAME: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
@@ -83,8 +84,8 @@ pub(super) fn describe(
         "read the quotas",
     )?;
     for mut quota in response.entries.into_iter().flatten() {
-        quota.entity.sort_by_key(|part| part.entity_type != "user");
-        quota.values.sort_by_key(|value| value.key);
+        quota.entity.order_by_key(|part| part.entity_type != "user");
+        quota.values.order_by_key(|value| value.key);
         let names = quota.entity.iter().map(|part| {
             let kind = part.entity_type.replace("user", "user-principal");
             part.entity_name

@@ -11,6 +11,7 @@ use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 use crate::protocol::wire::{ErrorCode, Uuid};
 
 use super::member::Member;
+use crate::ordered::CollectTree;
 
 pub(super) struct Subscription<'a> {
     pub(super) endpoint: Endpoint,
@@ -60,7 +61,7 @@ impl Subscription<'_> {
         if wanted
             != assigned
                 .map(|(topic, index)| (topic, index.cast_signed()))
-                .collect()
+                .collect_tree()
         {
             let mut offsets = match &self.member {
                 Some(member) => requests::committed(&mut broker, member.group)?,
@@ -82,7 +83,7 @@ impl Subscription<'_> {
     ) -> Result<(), crate::client::Error> {
         let mut deleted = std::mem::replace(&mut self.topics, topics);
         deleted.retain(|id, _| !self.topics.contains_key(id));
-        let deleted: BTreeSet<String> = deleted.into_values().collect();
+        let deleted: BTreeSet<String> = deleted.into_values().collect_tree();
         if let Some(initial) = &mut self.initial {
             initial.retain(|(topic, _)| !deleted.contains(topic));
         }
@@ -186,5 +187,5 @@ fn positions(consumer: &Consumer) -> Offsets {
             let offset = consumer.position(&topic, index)?;
             Some(((topic, index.cast_signed()), offset))
         });
-    known.collect()
+    known.collect_tree()
 }

@@ -13,6 +13,7 @@ use crate::protocol::wire::messages::groups::DescribeGroupsRequest;
 
 use super::Args;
 use super::table::Table;
+use crate::ordered::CollectTree;
 
 pub(super) struct Group {
     pub(super) state: String,
@@ -175,7 +176,7 @@ fn offsets(broker: &mut Connection, name: &str, group: &Group) -> Result<Table, 
     let mut owners: BTreeMap<_, _> = committed
         .keys()
         .map(|partition| (partition, &nobody))
-        .collect();
+        .collect_tree();
     for member in &group.members {
         owners.extend(
             member

@@ -20,6 +20,7 @@ use crate::protocol::wire::messages::offsets::{
 
 use super::requests::{Partition, by_topic};
 use super::target::{BROKER_WAIT, Target};
+use crate::ordered::CollectTree;
 use table::Table;
 
 const STATES: [&str; 7] = [
@@ -98,7 +99,7 @@ impl Args {
         if self.list {
             return self.list(cluster, out);
         }
-        let mut groups: BTreeSet<_> = self.group.iter().cloned().collect();
+        let mut groups: BTreeSet<_> = self.group.iter().cloned().collect_tree();
         if self.all_groups {
             groups.extend(
                 consumer_groups(cluster, &[])?
@@ -200,7 +201,7 @@ fn consumer_groups(
         .filter(|group| matches!(group.protocol_type, "" | "consumer"));
     Ok(groups
         .map(|group| [group.group_id, group.group_state].map(str::to_owned))
-        .collect())
+        .collect_tree())
 }
 
 fn delete(

@@ -14,6 +14,7 @@ use crate::mirror::{Connection, Error, check};
 
 use super::describe::Group;
 use super::table::Table;
+use crate::ordered::CollectTree;
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -158,7 +159,7 @@ impl Reset {
         let committed = requests::committed(broker, group)?;
         let partitions = partitions
             .cloned()
-            .unwrap_or_else(|| committed.keys().cloned().collect());
+            .unwrap_or_else(|| committed.keys().cloned().collect_tree());
         let starts = requests::offsets_at(broker, &partitions, EARLIEST)?;
         let ends = requests::offsets_at(broker, &partitions, LATEST)?;
         let by_time = match self.to_datetime.or(self.by_duration) {

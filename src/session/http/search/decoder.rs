@@ -5,7 +5,7 @@ use crate::record::Record;
 
 use super::path::value_length;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Part {
     Key,
     Value,

@@ -37,6 +37,7 @@ use super::pieces::{begin_list, end_list};
 use super::records::write_cut_members;
 use super::topics::write_offline;
 use super::{Client, Context, Input, Progress, Started, Step, parameters};
+use crate::ordered::SharedSort;
 use cursor::{Order, Span};
 use query::{Plan, Query};
 use scan::{Covered, Match, Scan, Window};
@@ -302,7 +303,7 @@ impl Search {
         let mut cursor = self.plan.cursor;
         cursor.spans = self.scans.into_iter().rev().map(Scan::into_rest).collect();
         self.lost
-            .sort_by_key(|(partition, offsets)| (*partition, offsets.start));
+            .order_by_key(|(partition, offsets)| (*partition, offsets.start));
         self.lost.dedup_by(|next, previous| {
             let is_adjacent = next.0 == previous.0 && next.1.start == previous.1.end;
             if is_adjacent {

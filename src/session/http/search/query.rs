@@ -23,6 +23,7 @@ use super::filter::Filter;
 use super::syntax;
 use super::text::Needle;
 use super::view::{Highlight, View};
+use crate::ordered::{CollectTree, SharedSort};
 
 /// A newest-first search that ends at a time begins so many offsets after it, over all partitions. Later offsets can hold only records that
 /// arrived very late, so they are searched last.
@@ -251,7 +252,11 @@ fn resume(mut cursor: Cursor, selected: &[Span], offline: &[u32]) -> Result<Curs
         return Err(stale().into());
     }
     if cursor.order == Order::Follow {
-        let known: BTreeSet<_> = cursor.spans.iter().map(|span| span.partition).collect();
+        let known: BTreeSet<_> = cursor
+            .spans
+            .iter()
+            .map(|span| span.partition)
+            .collect_tree();
         let added = selected
             .iter()
             .filter(|span| !known.contains(&span.partition));
@@ -313,7 +318,7 @@ fn parse_partitions(text: &str) -> Result<Vec<RangeInclusive<u32>>, Fault> {
             "partition '{text}' is not a number or a list such as 0,3,8-11"
         ))
     })?;
-    ranges.sort_by_key(|range| *range.start());
+    ranges.order_by_key(|range| *range.start());
     Ok(ranges)
 }
 

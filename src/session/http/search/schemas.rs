@@ -1,6 +1,6 @@
 //! The schemas that a search has met. The registry resolves them with the caller's permissions, and parses them outside the event loop.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::rc::Rc;
 
 use crate::format::headers;
@@ -35,7 +35,7 @@ type Lookup = Rc<Result<RecordDecoder, String>>;
 #[derive(Default)]
 pub(super) struct SchemaCache {
     /// By part, id and original topic.
-    known: BTreeMap<(Part, SchemaId, Option<Vec<u8>>), Lookup>,
+    known: HashMap<(Part, SchemaId, Option<Vec<u8>>), Lookup>,
     /// The lookup that waits for the registry.
     pending: Option<Runner>,
     pub(super) bytes: usize,

@@ -9,6 +9,7 @@ use memchr::memmem::Finder;
 use memchr::{memchr, memchr_iter};
 
 use crate::api::word::hex_byte;
+use crate::ordered::SharedSort;
 use crate::work;
 
 /// The work of normalizing one byte.
@@ -26,7 +27,7 @@ impl Prefilter {
         let text = text.to_ascii_lowercase();
         let mut words: Vec<_> = text.split(|byte| !byte.is_ascii_alphanumeric()).collect();
         words.retain(|word| !word.is_empty());
-        words.sort_by_key(|word| Reverse(word.len()));
+        words.order_by_key(|word| Reverse(word.len()));
         let longest = words.into_iter().take(PREFILTER_WORDS);
         Self(longest.map(|word| Finder::new(word).into_owned()).collect())
     }

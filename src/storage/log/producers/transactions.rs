@@ -15,6 +15,7 @@ use std::fmt::Write as _;
 use super::txn_index::{Aborted, Page, TxnIndex};
 use crate::format::batch::{BatchHead, marker_outcome};
 use crate::fs::ReadAt;
+use crate::ordered::CollectTree;
 use crate::record::{ProducerEpoch, TxnOutcome};
 
 /// A transaction that has records and no marker in a partition.
@@ -204,7 +205,7 @@ impl Transactions {
                 (index.last_offset >= stored).then(|| index.unwritten()),
             )
         });
-        self.is_used.then(|| files.collect())
+        self.is_used.then(|| files.collect_tree())
     }
 
     /// Appends the lines of the snapshot.

@@ -1,0 +1,77 @@
+//! Sorting and collecting for cold code, in forms that compile quickly.
+//!
+//! The standard sort is compiled again for every element type and every closure, and `collect()` into a B-tree contains such a sort.
+
+#![forbid(unsafe_code)]
+
+use std::cmp::Ordering;
+
+/// Stable sorts that share one compiled copy of the algorithm. They allocate an index for each element.
+pub(crate) trait SharedSort<T> {
+    /// Like `sort_by`.
+    fn order_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);
+
+    /// Like `sort_by_key`.
+    fn order_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
+        self.order_by(|a, b| key(a).cmp(&key(b)));
+    }
+}
+
+impl<T> SharedSort<T> for [T] {
+    #[expect(clippy::indexing_slicing, reason = "the indexes are below the length")]
+    fn order_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
+        let sources = sorted_indexes(self.len(), &mut |a, b| compare(&self[a], &self[b]));
+        permute(sources, &mut |a, b| self.swap(a, b));
+    }
+}
+
+fn sorted_indexes(len: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
+    let mut indexes: Vec<usize> = (0..len).collect();
+    indexes.sort_by(|&a, &b| compare(a, b));
+    indexes
+}
+
+/// Moves the element at `sources[i]` to `i`, following each cycle once.
+#[expect(clippy::indexing_slicing, reason = "`sources` is a permutation")]
+fn permute(mut sources: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
+    for start in 0..sources.len() {
+        let mut target = start;
+        loop {
+            let source = std::mem::replace(&mut sources[target], target);
+            if source == start {
+                break;
+            }
+            swap(target, source);
+            target = source;
+        }
+    }
+}
+
+/// An alternative to `collect()` for `BTreeMap` and `BTreeSet`.
+pub(crate) trait CollectTree: Iterator + Sized {
+    /// Inserts the items one by one. As with `collect()`, the last value of a repeated key wins.
+    fn collect_tree<C: Default + Extend<Self::Item> + FromIterator<Self::Item>>(self) -> C {
+        let mut tree = C::default();
+        tree.extend(self);
+        tree
+    }
+}
+
+impl<I: Iterator> CollectTree for I {}
+
+#[cfg(test)]
+mod tests {
+    use super::SharedSort;
+
+    #[test]
+    fn the_shared_sort_equals_the_standard_stable_sort() {
+        let mut random = fastrand::Rng::with_seed(crate::long::seed());
+        for len in 0..200 {
+            let mut expected: Vec<_> = (0..len).map(|index| (random.u8(..20), index)).collect();
+            let mut actual = expected.clone();
+            expected.sort_by_key(|item| item.0);
+            actual.order_by_key(|item| item.0);
+            assert_eq!(actual, expected);
+        }
+    }
+}
