@@ -49,7 +49,7 @@ impl Error {
     pub(super) fn is_storage(&self) -> bool {
         self.is("STORAGE", ErrorCode::KAFKA_STORAGE_ERROR)
             || self.is("READ_ONLY", ErrorCode::COORDINATOR_NOT_AVAILABLE)
-            || self.has_code("DISK_FULL")
+            || self.is("DISK_FULL", ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 }
 

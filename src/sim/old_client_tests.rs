@@ -88,7 +88,7 @@ fn message_sets_are_stored_under_the_rules_of_their_topic() {
         text.must("ALTER t cleanup.policy=compact").await;
         assert_eq!(
             produce(client, 2, &gzip).await.map(drop),
-            check(ErrorCode::INVALID_RECORD)
+            check(ErrorCode::CORRUPT_MESSAGE)
         );
     });
 }

@@ -19,6 +19,7 @@ NOW = int(time.time() * 1000)
 # Intended differences, by their row in docs/reference/kafka-differences.md.
 KNOWN = {
     "Message set whose last message is truncated": r"truncated, Produce \S+ErrorCode: NONE / CORRUPT_MESSAGE",
+    "Invalid message in Produce 0 to 2": r".*, Produce [012]\S+ErrorCode: INVALID_RECORD / CORRUPT_MESSAGE",
     "`ListOffsets` 0": r"by time, ListOffsets 0\S+OldStyleOffsets: present / \[0\]",
     "Defaults in `DescribeConfigs` 0": r"topic, DescribeConfigs 0\.Results\[2 plain\]\S+IsDefault: False / True",
     "Commit with a generation to a group that is deleted or never had members": r"unknown member, .*: UNKNOWN_MEMBER_ID / ILLEGAL_GENERATION",

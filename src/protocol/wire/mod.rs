@@ -20,6 +20,7 @@ pub(crate) mod client;
 mod errors;
 pub(super) mod inspect;
 pub mod messages;
+mod old_errors;
 pub(super) mod reader;
 mod refusal;
 #[macro_use]
@@ -167,6 +168,7 @@ pub(crate) fn encode_frame<R: Response>(
     write_frame(call.version, out, |writer| {
         call.correlation_id.encode(writer);
         writer.flexible = call.version >= R::FLEXIBLE_FROM;
+        writer.key = Some(R::KEY);
         // A client reads the response to ApiVersions before it knows what the broker speaks: its header never has tagged fields.
         if R::KEY != ApiVersionsResponse::KEY {
             writer.tags(&writer::Tags::default());
@@ -178,7 +180,9 @@ pub(crate) fn encode_frame<R: Response>(
 
 /// Encodes one element for [`encode_list`].
 pub(crate) fn encode_element<R: Response>(element: &impl Encode, version: i16, out: &mut Vec<u8>) {
-    element.encode(&mut Writer::new(out, version, version >= R::FLEXIBLE_FROM));
+    let mut writer = Writer::new(out, version, version >= R::FLEXIBLE_FROM);
+    writer.key = Some(R::KEY);
+    element.encode(&mut writer);
     summary::report::<R>(element, version);
 }
 
@@ -193,6 +197,7 @@ pub(crate) fn encode_list<R: Response>(
     write_frame(call.version, out, |writer| {
         call.correlation_id.encode(writer);
         writer.flexible = call.version >= R::FLEXIBLE_FROM;
+        writer.key = Some(R::KEY);
         writer.tags(&writer::Tags::default());
         response.encode(writer);
         writer.fill_last_array(count, elements);

@@ -4,7 +4,7 @@
 
 use super::inspect::Inspect;
 use super::reader::STRING_MAX;
-use super::{ErrorCode, Float, Records, Structure, Uuid};
+use super::{ErrorCode, Float, Records, Structure, Uuid, old_errors};
 use crate::api::{SmallList, outcome};
 
 /// A response that is being written, and how.
@@ -12,6 +12,8 @@ use crate::api::{SmallList, outcome};
 pub struct Writer<'o> {
     out: &'o mut Vec<u8>,
     pub(crate) version: i16,
+    /// The API of a response, whose error codes are adapted to the version.
+    pub(super) key: Option<i16>,
     /// Whether lengths are short and structures end with tagged fields.
     pub(super) flexible: bool,
     /// Where the caller inserts the records of each partition.
@@ -25,6 +27,7 @@ impl<'o> Writer<'o> {
         Self {
             out,
             version,
+            key: None,
             flexible,
             inserts: SmallList::default(),
             inserted: 0,
@@ -188,10 +191,14 @@ impl Encode for Uuid {
 impl Encode for ErrorCode {
     #[inline]
     fn encode(&self, writer: &mut Writer<'_>) {
-        if *self != Self::NONE {
+        let mut error = *self;
+        if error != Self::NONE {
             outcome::flag_error();
+            if let Some(key) = writer.key {
+                error = old_errors::for_version(error, key, writer.version);
+            }
         }
-        self.code().encode(writer);
+        error.code().encode(writer);
     }
 }
 

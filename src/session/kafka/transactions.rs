@@ -46,11 +46,8 @@ fn sender(transactional_id: &str, (id, epoch): (i64, i16), is_v2: bool) -> TxnPr
     }
 }
 
-fn code(error: &RequestError, knows_fenced: bool) -> ErrorCode {
-    match code_of_commit(code_of(error)) {
-        ErrorCode::PRODUCER_FENCED if !knows_fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
-        code => code,
-    }
+fn code(error: &RequestError) -> ErrorCode {
+    code_of_commit(code_of(error))
 }
 
 pub(super) fn init_producer_id<F: Fs>(
@@ -60,13 +57,13 @@ pub(super) fn init_producer_id<F: Fs>(
     let (id, epoch) = (request.producer_id, request.producer_epoch);
     let is_valid = (id == -1) == (epoch == -1);
     let own = Some(ProducerEpoch { id, epoch }).filter(|own| *own != NO_PRODUCER);
-    let (call, caller) = (context.call, &mut context.caller);
+    let caller = &mut context.caller;
     let result = match request.transactional_id {
         Some(id) if caller.is_txn_completing(id) => return Step::Retry(Event::Flush),
         id if !is_valid || id == Some("") => Err(ErrorCode::INVALID_REQUEST),
         Some(id) => caller
             .init_transactional(id, request.transaction_timeout_ms, own)
-            .map_err(|error| code(&error, call.version >= 4)),
+            .map_err(|error| code(&error)),
         None => caller
             .new_producer_id()
             .map(|id| ProducerEpoch { id, epoch: 0 })
@@ -98,7 +95,7 @@ pub(super) fn add_partitions<F: Fs>(
     }
     let epoch = request.v3_and_below_producer_epoch;
     let sender = sender(id, (request.v3_and_below_producer_id, epoch), false);
-    let code = |error| code(&error, context.call.version >= 2);
+    let code = |error| code(&error);
     let topics = request.v3_and_below_topics.iter();
     let mut targets = topics
         .clone()
@@ -136,7 +133,7 @@ pub(super) fn add_offsets<F: Fs>(
     request: &AddOffsetsToTxnRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let (call, caller) = (context.call, &mut context.caller);
+    let caller = &mut context.caller;
     if caller.is_txn_completing(request.transactional_id) {
         return Step::Retry(Event::Flush);
     }
@@ -144,7 +141,7 @@ pub(super) fn add_offsets<F: Fs>(
     let sender = sender(request.transactional_id, producer, false);
     let added = caller
         .add_txn_group(sender, request.group_id)
-        .map_err(|error| code(&error, call.version >= 2));
+        .map_err(|error| code(&error));
     after_flush(sender.id, added, |added, context| {
         context.answer(&AddOffsetsToTxnResponse {
             throttle_time_ms: 0,
@@ -169,7 +166,7 @@ fn check_commit<F: Fs>(
         Err(error) if error.code == Code::Txn(TxnError::NotAdded) && call.version >= 4 => {
             Err(ErrorCode::TRANSACTION_ABORTABLE)
         }
-        Err(error) => match code(&error, false) {
+        Err(error) => match code(&error) {
             // The member is valid. Its successor will wait for the staged offset.
             ErrorCode::REBALANCE_IN_PROGRESS => Ok(()),
             ErrorCode::STALE_MEMBER_EPOCH => Err(ErrorCode::ILLEGAL_GENERATION),
@@ -200,7 +197,7 @@ pub(super) fn commit_offsets<F: Fs>(
             )?;
             let staged =
                 caller.stage_offset(sender.id, request.group_id, target(name, index), &offset);
-            staged.map_err(|error| code(&error, false))
+            staged.map_err(|error| code(&error))
         };
         let partitions = topic.partitions.iter();
         let results = partitions.map(|partition| (partition.partition_index, stage(partition)));
@@ -242,7 +239,7 @@ pub(super) fn end<F: Fs>(request: &EndTxnRequest<'_>, context: &mut Context<'_, 
     let result = match caller.end_txn(sender, outcome) {
         // A live client repeats the request on a new connection.
         Err(error) if error.code == Code::Txn(TxnError::StaleConnection) => return Step::Close,
-        result => result.map_err(|error| code(&error, call.version >= 2)),
+        result => result.map_err(|error| code(&error)),
     };
     after_flush(sender.id, result, |result, context| {
         let next = result.unwrap_or(NO_PRODUCER);

@@ -17,6 +17,7 @@ mod http_writes;
 mod listings;
 mod logins;
 mod memory;
+mod old_errors;
 mod reads;
 mod transactions;
 mod work;

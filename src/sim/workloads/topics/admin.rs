@@ -163,8 +163,15 @@ pub(super) async fn delete(client: &mut Connection, topic: &Topic) -> Result {
             topic_names: vec![topic.name],
             ..Default::default()
         };
-        let response = client.call(sim.random(1..6), &request).await;
-        response.and_then(|response| check(response.responses[0].error_code))
+        let version = sim.random(1..6);
+        let response = client.call(version, &request).await;
+        response.and_then(|response| {
+            check(match response.responses[0].error_code {
+                // This version has no code for a storage error.
+                ErrorCode::UNKNOWN_SERVER_ERROR if version == 1 => ErrorCode::KAFKA_STORAGE_ERROR,
+                code => code,
+            })
+        })
     };
     let was_gone = result.as_ref().is_err_and(is_unknown_topic);
     topic.history.borrow_mut().deletion = if was_gone { before } else { Some(sim.step()) };
