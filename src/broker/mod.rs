@@ -35,6 +35,7 @@ mod refusals;
 mod registry;
 mod restore;
 mod security;
+mod slow_disk;
 mod start;
 mod stats;
 mod store;

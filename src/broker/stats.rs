@@ -7,6 +7,7 @@ use crate::fs::Fs;
 
 use super::Broker;
 use super::partition::Partition;
+use super::slow_disk::SlowSyncs;
 
 /// What is counted as it happens. Sums start at 0 with the process.
 #[derive(Debug, Default)]
@@ -37,6 +38,7 @@ pub(super) struct Stats {
     pub(super) fsync_max: Duration,
     /// All of those.
     pub(super) fsync_times: Histogram,
+    pub(super) slow_syncs: SlowSyncs,
     /// Requests answered in this turn, by [`Asked`].
     answered: [u32; Asked::ALL.len()],
     /// How long the broker had them, by [`Asked`].
@@ -79,6 +81,7 @@ impl Stats {
         self.fsyncs += 1;
         self.fsync_max = self.fsync_max.max(took);
         self.fsync_times.note(took, 1);
+        self.slow_syncs.note_sync(took);
     }
 }
 
@@ -105,6 +108,7 @@ impl<F: Fs> Broker<F> {
     pub fn note_turn(&mut self, took: Duration) {
         let stats = &mut self.store.stats;
         stats.turn_times.note(took, 1);
+        stats.slow_syncs.note_turn(self.store.time.turn_start, took);
         for (answered, times) in stats.answered.iter_mut().zip(&mut stats.answer_times) {
             if *answered > 0 {
                 times.note(took, u64::from(std::mem::take(answered)));

@@ -21,6 +21,8 @@ pub(super) struct Timekeeping {
     /// The clock's total, as far as the logs know it.
     absence: Absence,
     store_due: Duration,
+    /// The monotonic clock at the start of this turn.
+    pub(super) turn_start: Duration,
     /// The length and the end of the last long absence.
     pub(super) last_absence: Option<(Duration, Duration)>,
 }
@@ -30,6 +32,7 @@ impl Timekeeping {
         Self {
             absence: clock.absence(),
             store_due: clock.mono() + STORE_INTERVAL_MIN,
+            turn_start: clock.mono(),
             last_absence: None,
         }
     }
@@ -39,6 +42,7 @@ impl<F: Fs> Broker<F> {
     /// Call this before a turn's requests, which would take an absence for a step of the wall clock.
     #[inline]
     pub(crate) fn note_absence(&mut self, now: Now, absence: Absence) {
+        self.store.time.turn_start = now.mono;
         if absence != self.store.time.absence {
             self.store.end_absence(now, absence);
         }

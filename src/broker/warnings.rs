@@ -27,6 +27,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn warnings(&self, now: Now) -> Vec<Warning> {
         vec![
             ("disk_space", self.store.disk_space_warning()),
+            ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("retention_total", self.store.total_limit_warning()),
             ("retention_hold", self.store.retention_hold_warning(now)),
             (

@@ -20,6 +20,7 @@ pub(crate) mod tls_info;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId, Target};
 use crate::broker::{Gate, Identity, ResponseMemory};
@@ -57,6 +58,8 @@ pub(crate) struct Shared {
     pub(crate) http: http::Access,
     pub(crate) tail_lines: line::TailLines,
     pub(crate) traces: activity::Traces,
+    /// The pauses that the monotonic clock had left out when this turn began.
+    pub(crate) paused: Duration,
     /// Whether a request waits for `clients`, the JSON of all connections.
     wants_clients: bool,
     clients: Option<Vec<u8>>,
@@ -74,6 +77,7 @@ impl Shared {
             http: http::Access::new(),
             tail_lines: line::TailLines::default(),
             traces: activity::Traces::default(),
+            paused: Duration::ZERO,
             wants_clients: false,
             clients: None,
             #[cfg(feature = "schemas")]

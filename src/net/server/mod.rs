@@ -201,6 +201,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.now = now;
         let absence = self.clock.absence();
         self.broker.note_absence(now, absence);
+        self.shared.paused = absence.paused;
         self.input();
         self.shared
             .list_clients(self.table.served(), self.table.sessions());

@@ -47,7 +47,7 @@ pub(super) fn observe<F: Fs, P: Protocol>(
     let request = context.input.get(..context.size).unwrap_or_default();
     if exchange.started.is_none() && !request.is_empty() {
         exchange.request = P::summarize(request, context.responses, context.shared);
-        exchange.started = Some(context.now.mono);
+        exchange.started = Some(context.now.mono + context.shared.paused);
     }
     exchange.response.extend(notes.response);
     if exchange.denials.is_empty() {

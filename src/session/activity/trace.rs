@@ -8,7 +8,7 @@ use crate::api::outcome::{self, Exchange, TraceFilter, Word, one_line};
 use crate::api::{RequestError, invalid_request};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Identity};
-use crate::clock::Clock;
+use crate::clock::{Clock, stopwatch};
 use crate::fs::Fs;
 use crate::json;
 
@@ -228,7 +228,7 @@ fn format_line(
     let client = request.client.as_deref().filter(|id| !id.is_empty());
     let took = exchange
         .started
-        .map(|started| now.mono.saturating_sub(started));
+        .map(|started| stopwatch(clock).saturating_sub(started));
     let (sent, result) = (
         one_line(&request.detail, PART_BYTES_MAX),
         describe_response(exchange),

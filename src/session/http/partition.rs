@@ -6,6 +6,7 @@ use crate::api::{
     SegmentOverview, Stretch, Target, TimeSpec, quoted,
 };
 use crate::broker::Caller;
+use crate::clock::stopwatch;
 use crate::fs::Fs;
 use crate::json::{self, Object};
 use crate::protocol::http::{Head, Query, Status};
@@ -121,9 +122,9 @@ pub(super) fn lookup<F: Fs>(
     };
     let (caller, clock) = (&mut context.caller, context.clock);
     let asked = caller.resolve(target, spec)?;
-    let start = clock.now().mono;
+    let start = stopwatch(clock);
     let explained = caller.execute(&Ask::Explain(target, OffsetSpec::Offset(asked)))?;
-    let took = clock.now().mono.saturating_sub(start);
+    let took = stopwatch(clock).saturating_sub(start);
     let Response::Explained { explanation, .. } = explained else {
         return Err(Fault::no_path("this lookup has no trace"));
     };

@@ -16,6 +16,7 @@ use crate::api::{Asked, Request, RequestError, Response};
 use crate::auth::quota::Direction;
 use crate::auth::sasl::ScramServer;
 use crate::broker::{Caller, Outcome};
+use crate::clock::stopwatch;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::line::{Limits, LineCodec, LineRequest, Parsed, TxnRequest};
@@ -356,7 +357,7 @@ fn ask<F: Fs>(
     context
         .caller
         .set_isolation(context.client.codec.isolation());
-    let start = matches!(request, Request::Explain(..)).then(|| context.clock.now().mono);
+    let start = matches!(request, Request::Explain(..)).then(|| stopwatch(context.clock));
     let outcome = match *request {
         Request::Commit {
             group,
@@ -373,7 +374,7 @@ fn ask<F: Fs>(
         Ok(Outcome::Commit(ticket)) => appends::await_commit(ticket.map_err(Into::into), context),
         Ok(Outcome::Reply(mut response)) => {
             if let (Some(start), Response::Explained { explanation, .. }) = (start, &mut response) {
-                explanation.took = context.clock.now().mono.saturating_sub(start);
+                explanation.took = stopwatch(context.clock).saturating_sub(start);
             }
             context.respond(&response)
         }

@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use super::*;
 use crate::clock::ListeningClock;
+use crate::fs::fault::{FaultFs, Operation};
 
 thread_local! {
     static SUSPENDED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -120,4 +121,41 @@ fn records_age_during_an_absence_but_not_by_a_step_of_the_wall_clock() {
             assert_eq!(records.contains("visit"), is_kept, "{gap:?}");
         }
     }
+}
+
+#[test]
+fn a_stalled_sync_shows_in_the_trace_and_as_a_warning_that_ends() {
+    let stall: Rc<Cell<Option<Rc<ManualClock>>>> = Rc::default();
+    let next_stall = Rc::clone(&stall);
+    let files = FaultFs::with_hook(MemFs::new(), move |operation| {
+        if operation == Operation::Sync
+            && let Some(clock) = next_stall.take()
+        {
+            let Now { wall_ms, mono } = clock.now();
+            clock.set(Now {
+                wall_ms: wall_ms + 3000,
+                mono: mono + Duration::from_secs(3),
+            });
+        }
+        None
+    });
+    let mut rig = Rig::on(files, Settings::new("/data"));
+    let inner = SharedClock(Rc::clone(&rig.clock));
+    rig.server.clock = Box::new(ListeningClock::new(inner, Duration::default));
+    rig.lines("PUT t a\nTRACE\n");
+    for _ in 0..2 {
+        assert!(!rig.lines("WARNINGS\n").contains("disk_slow"));
+        stall.set(Some(Rc::clone(&rig.clock)));
+        rig.lines("PUT t b\n");
+    }
+    let trace = rig.lines("TRACE after=0\n");
+    assert_eq!(trace.matches(" 3000.0ms").count(), 2, "{trace}");
+    let warnings = rig.lines("WARNINGS\n");
+    assert!(
+        warnings.contains("6.0 s for its syncs, up to 3000 ms"),
+        "{warnings}"
+    );
+    // The clock takes half of each unannounced second for a pause.
+    rig.pass_seconds(240);
+    assert!(!rig.lines("WARNINGS\n").contains("disk_slow"));
 }
