@@ -15,6 +15,9 @@ use crate::broker::{Broker, FetchOptions, ProduceOptions, SlotResults};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, StoredRecord};
 
+/// The interval at which a delayed append is tried again.
+const RETENTION_POLL_NANOS: u32 = 5_000_000;
+
 type LookupTrace = (Vec<IndexRow>, Option<(u64, u64)>);
 
 impl<F: Fs> Caller<'_, F> {
@@ -84,6 +87,15 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.authorize_change(Write, Topic(target.topic))?;
         let appended = broker.coordinator().produce(target, batch, options, now);
         broker.store.counted(appended)
+    }
+
+    /// Pauses the session. All delayed producers resume in the same turn, so that a backfill cannot take every opening.
+    #[cold]
+    pub(super) fn wait_for_retention(&mut self) -> Duration {
+        let elapsed = self.now().mono.subsec_nanos() % RETENTION_POLL_NANOS;
+        let wait = Duration::new(0, RETENTION_POLL_NANOS - elapsed);
+        self.wake_after(wait);
+        wait
     }
 
     pub(crate) fn new_producer_id(&self) -> Result<i64, RequestError> {

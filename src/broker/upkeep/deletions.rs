@@ -49,6 +49,12 @@ pub(in crate::broker) struct BigFile<F: Fs> {
     lent: Rc<Vec<Weak<F::File>>>,
 }
 
+impl<F: Fs> BigFile<F> {
+    fn is_free(&self) -> bool {
+        self.lent.iter().all(|lent| lent.strong_count() == 0)
+    }
+}
+
 /// A deleted topic whose files are being removed.
 #[derive(Debug)]
 pub(in crate::broker) struct Removal<F: Fs> {
@@ -139,6 +145,8 @@ struct Cut<F: Fs> {
 #[derive(Debug)]
 struct Doomed<F: Fs> {
     paths: Vec<PathBuf>,
+    /// The size of its .log, if retention deleted it.
+    bytes: u64,
     /// Its .log, once for each handle that a reader may still send from.
     lent: Rc<Vec<Weak<F::File>>>,
 }
@@ -172,13 +180,24 @@ impl<F: Fs> Deletions<F> {
         lent: Vec<Weak<F::File>>,
         due: Duration,
     ) {
+        self.doom_sized(paths, 0, lent, due);
+    }
+
+    /// As [`Self::doom`], for files whose size counts in [`Self::due_bytes`].
+    pub(in crate::broker) fn doom_sized(
+        &mut self,
+        paths: Vec<PathBuf>,
+        bytes: u64,
+        lent: Vec<Weak<F::File>>,
+        due: Duration,
+    ) {
         self.serial += 1;
         let term = (due, self.serial);
         for path in &paths {
             self.owners.insert(path.into(), term);
         }
         let lent = Rc::new(lent);
-        self.doomed.insert(term, Doomed { paths, lent });
+        self.doomed.insert(term, Doomed { paths, bytes, lent });
     }
 
     /// Makes all files due that wait for their delay. Each refused append calls this, so it visits no file twice.
@@ -228,6 +247,15 @@ impl<F: Fs> Deletions<F> {
     pub(in crate::broker) fn waiting(&self) -> usize {
         let named = self.doomed.values().map(|doomed| doomed.paths.len());
         self.held() + named.sum::<usize>()
+    }
+
+    /// The bytes that are about to be freed. Files that wait for their delay or for a reader do not count.
+    pub(in crate::broker) fn due_bytes(&self, mono: Duration) -> u64 {
+        let due = self.doomed.iter().take_while(|(term, _)| term.0 <= mono);
+        let named: u64 = due.map(|(_, doomed)| doomed.bytes).sum();
+        let free = self.files.iter().filter(|file| file.is_free());
+        let nameless: u64 = free.map(|file| file.len).sum();
+        named + nameless + self.cut.as_ref().map_or(0, |cut| cut.len)
     }
 
     fn held(&self) -> usize {
@@ -324,8 +352,7 @@ impl<F: Fs> Deletions<F> {
     }
 
     fn begin_cut(&mut self, fs: &F, mono: Duration) {
-        let is_free = |file: &BigFile<F>| file.lent.iter().all(|lent| lent.strong_count() == 0);
-        let place = self.files.iter().position(is_free);
+        let place = self.files.iter().position(BigFile::is_free);
         self.is_stuck = place.is_none();
         let Some(big) = place.and_then(|place| self.files.remove(place)) else {
             self.due = mono + HELD_RETRY;
@@ -369,7 +396,7 @@ impl<F: Fs> Store<F> {
         }
         let beside = self.removals.files.work(&self.fs, started);
         let now = clock.now().mono;
-        if now.saturating_sub(self.last_heard) < BUSY_TIME {
+        if now.saturating_sub(self.last_heard) < BUSY_TIME && !self.is_retention_behind() {
             let took = now.saturating_sub(started).max(beside.unwrap_or_default());
             let rest = took.saturating_mul(RESTS);
             self.removals.files.rest(now.saturating_add(rest));

@@ -215,7 +215,9 @@ impl<F: Fs> Store<F> {
                 } else {
                     now.mono.saturating_add(self.delete_delay(key))
                 };
-                self.removals.files.doom(retired.files, retired.lent, due);
+                self.removals
+                    .files
+                    .doom_sized(retired.files, retired.bytes, retired.lent, due);
                 Look::Retired
             }
             Ok(Retirement::Waiting) => Look::Waiting,

@@ -3,6 +3,8 @@
 //! Only whole segments can be deleted, and one that has been active for long holds both the oldest and the newest records. So all active segments are
 //! sealed together whenever they fill a share of the limit. Each segment then covers a short stretch of the broker's appends, however they are spread
 //! over partitions.
+//!
+//! Producers can write faster than segments are sealed and deleted. Appends therefore wait while the files exceed the limit by half.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -29,6 +31,12 @@ const ACTIVE_DIVISOR: u64 = 8;
 pub(super) struct TotalLimit {
     /// The broker's count of appended bytes when the last check began.
     checked_bytes: u64,
+    /// That count for the last check that has ended.
+    finished_bytes: u64,
+    /// That count for a check whose segments have also left the disk. Only later appends can be an excess that deletion will remove.
+    freed_bytes: u64,
+    /// Whether appends wait for deletion.
+    is_behind: bool,
     /// Whether appends call for a check before the next pass.
     pub(super) is_due: bool,
     check: Option<Check>,
@@ -58,12 +66,42 @@ struct Usage {
 }
 
 impl<F: Fs> Store<F> {
-    /// Schedules a check if enough was appended since the last one.
+    /// Schedules a check if enough was appended since the last one, and decides whether appends must wait.
     #[inline]
     pub(in crate::broker) fn watch_total(&mut self) {
         if self.settings.retention_total_bytes > 0 {
             self.retention.total.is_due = self.unchecked_bytes() >= self.check_bytes();
+            self.retention.total.is_behind = self.must_delay_appends();
         }
+    }
+
+    #[inline]
+    pub(in crate::broker) fn is_retention_behind(&self) -> bool {
+        self.retention.total.is_behind
+    }
+
+    /// Appends never wait for data that cannot be deleted: every check ends, and `freed_bytes` then catches up.
+    fn must_delay_appends(&mut self) -> bool {
+        let limit = self.settings.retention_total_bytes;
+        let margin = self.check_bytes().max(limit / 2);
+        let appended = self.stats.traffic.bytes_in;
+        let total = &mut self.retention.total;
+        if appended - total.freed_bytes < margin
+            || self.backup.paused_until().is_some()
+            || self.ownership.is_refused()
+        {
+            return false;
+        }
+        let deleted = self.removals.files.due_bytes(self.time.turn_start);
+        if deleted == 0 {
+            total.freed_bytes = total.finished_bytes;
+        }
+        appended - total.freed_bytes >= margin
+            && self.log_bytes() + deleted > limit.saturating_add(margin)
+    }
+
+    fn log_bytes(&self) -> u64 {
+        self.partitions.iter().map(|found| found.log.bytes()).sum()
     }
 
     /// Explains why the limit cannot be kept, if so.
@@ -110,8 +148,11 @@ impl<F: Fs> Store<F> {
         } else if let Some(key) = check.to_rank.pop() {
             self.rank(key, &mut check);
             Look::Nothing
+        } else if let Some(look) = self.delete_oldest(&mut check, now) {
+            look
         } else {
-            self.delete_oldest(&mut check, now)?
+            self.retention.total.finished_bytes = self.retention.total.checked_bytes;
+            return None;
         };
         self.retention.total.check = Some(check);
         Some(look)
@@ -196,8 +237,8 @@ impl<F: Fs> Store<F> {
 
     /// Leaves what was appended during this check to the next one, so that a check ends under any load.
     fn is_over_total(&self) -> bool {
-        let stored: u64 = self.partitions.iter().map(|found| found.log.bytes()).sum();
-        stored.saturating_sub(self.unchecked_bytes()) > self.settings.retention_total_bytes
+        self.log_bytes().saturating_sub(self.unchecked_bytes())
+            > self.settings.retention_total_bytes
     }
 
     fn unchecked_bytes(&self) -> u64 {

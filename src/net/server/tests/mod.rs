@@ -19,6 +19,7 @@ mod logins;
 mod memory;
 mod old_errors;
 mod reads;
+mod total_limit;
 mod transactions;
 mod work;
 
@@ -198,6 +199,28 @@ impl<F: Fs> Rig<F> {
             self.turn();
         }
         panic!("the loop does not become idle");
+    }
+
+    fn pass_millisecond(&mut self) {
+        let Now { wall_ms, mono } = self.clock.now();
+        self.clock.set(Now {
+            wall_ms: wall_ms + 1,
+            mono: mono + Duration::from_millis(1),
+        });
+        self.settle_due();
+    }
+
+    /// Runs a turn only if the event loop has asked for one by now.
+    fn settle_due(&mut self) {
+        let slept = self.clock.mono().saturating_sub(self.server.turn_end);
+        if self
+            .server
+            .timeout()
+            .is_some_and(|timeout| timeout <= slept)
+        {
+            self.turn();
+            self.settle();
+        }
     }
 
     fn pass_seconds(&mut self, seconds: u32) {
