@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod map;
+mod probe;
 mod read_ahead;
 
 use std::cell::{Cell, RefCell};

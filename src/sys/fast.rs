@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
+use memmap2::MmapOptions;
 use mio::Interest;
 use rustix::fs::{FallocateFlags, MemfdFlags, memfd_create};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
@@ -99,14 +101,35 @@ pub fn advise(file: BorrowedFd<'_>, position: u64, len: u64, advice: Advice) -> 
 /// # Errors
 /// What the system says.
 pub fn is_byte_resident(file: BorrowedFd<'_>, position: u64) -> io::Result<bool> {
+    Ok(probe_byte(file, position)?.unwrap_or(true))
+}
+
+/// As [`is_byte_resident`]; `None` where the file system cannot tell.
+pub(crate) fn probe_byte(file: BorrowedFd<'_>, position: u64) -> io::Result<Option<bool>> {
     let mut byte = [0];
     let mut place = [IoSliceMut::new(&mut byte)];
     let nowait = ReadWriteFlags::NOWAIT;
     match retry_on_intr(|| rustix::io::preadv2(file, &mut place, position, nowait)) {
-        Ok(_) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(true),
-        Err(Errno::AGAIN) => Ok(false),
+        Ok(_) => Ok(Some(true)),
+        Err(Errno::AGAIN) => Ok(Some(false)),
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Whether the page cache has all pages of a range that is not empty. It has none after the end of the file.
+pub(crate) fn are_pages_cached(file: &File, range: Range<u64>) -> io::Result<bool> {
+    let page_bytes = rustix::param::page_size();
+    let start = range.start - range.start % page_bytes as u64;
+    let len = usize::try_from(range.end - start).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let map = MmapOptions::new()
+        .offset(start)
+        .len(len)
+        .map_raw_read_only(file)?;
+    let mut pages = vec![0_u8; len.div_ceil(page_bytes)];
+    // SAFETY: the mapping is live and `len` bytes long, and `pages` has one byte for each of its pages. The call reads no mapped byte.
+    checked(unsafe { libc::mincore(map.as_mut_ptr().cast(), len, pages.as_mut_ptr()) })?;
+    Ok(pages.iter().all(|page| page & 1 == 1))
 }
 
 /// Writes out what is dirty of the file system that holds the open file.

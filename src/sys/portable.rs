@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::SocketAddr;
@@ -71,6 +72,14 @@ pub fn advise(_file: BorrowedFd<'_>, _position: u64, _len: u64, _advice: Advice)
 /// It is unknown, so the loop waits for the disk.
 pub fn is_byte_resident(_file: BorrowedFd<'_>, _position: u64) -> io::Result<bool> {
     Ok(true)
+}
+
+pub(crate) fn probe_byte(file: BorrowedFd<'_>, position: u64) -> io::Result<Option<bool>> {
+    is_byte_resident(file, position).map(Some)
+}
+
+pub(crate) fn are_pages_cached(_file: &File, _range: Range<u64>) -> io::Result<bool> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Only starts the writes, so callers sync each file through std, which uses `F_FULLFSYNC` on macOS.

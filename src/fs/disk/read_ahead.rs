@@ -3,16 +3,11 @@
 //! One thread reads the ranges in order, as `cat` would. That keeps the disk's queue short: with `posix_fadvise` for all partitions of a
 //! fetch at once, another client's sync waited behind many megabytes. Plain reads also get the kernel's large pages, which cost less CPU.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsFd;
 
+use super::probe::Probe;
 use crate::fs::task::page_cache::{Cursor, ENDED, SharedFile};
-use crate::sys;
-
-/// The distance between probed bytes. Pages enter and leave the cache in runs, and probing each would cost as much as the read.
-const PROBE_BYTES: usize = 64 << 10;
 
 /// The most that must be in memory beyond a range before that is sent.
 const LEAD_BYTES_MAX: u64 = 4 << 20;
@@ -43,6 +38,7 @@ impl Stream {
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
     streams: Vec<Stream>,
+    probe: Probe,
     /// How often pages were evicted before these streams sent them. Each time halves the lead, because memory is too short for it.
     evictions: u32,
 }
@@ -59,7 +55,7 @@ impl ReadAhead {
                 return Ok(false);
             }
         }
-        if is_cached(file, &range)? {
+        if self.probe.is_cached(file, range.clone())? {
             return Ok(true);
         }
         if let Some(index) = found {
@@ -77,7 +73,7 @@ impl ReadAhead {
         let last = (range.end + lead).saturating_sub(1);
         if let Some(stream) = found.and_then(|index| self.streams.get_mut(index)) {
             stream.lead = lead;
-        } else if matches!(sys::is_byte_resident(file.as_fd(), last), Ok(false)) {
+        } else if matches!(self.probe.is_cached(file, last..last + 1), Ok(false)) {
             self.start(file, range.start..range.start + 2 * lead, lead);
         }
     }
@@ -111,16 +107,6 @@ impl ReadAhead {
         stream.request_until(file, range.end);
         self.streams.push(stream);
     }
-}
-
-fn is_cached(file: &File, range: &Range<u64>) -> io::Result<bool> {
-    let steps = range.clone().step_by(PROBE_BYTES);
-    for position in steps.chain(range.clone().next_back()) {
-        if !sys::is_byte_resident(file.as_fd(), position)? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 #[cfg(test)]
