@@ -113,11 +113,15 @@ impl<T> fmt::Debug for Task<T> {
 #[cfg(feature = "broker")]
 pub(super) mod page_cache {
     use std::fs::File;
+    use std::io;
+    use std::os::fd::AsFd;
     use std::os::unix::fs::FileExt;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::sync::mpsc::{SendError, Sender, channel};
     use std::thread::Builder;
+
+    use crate::sys;
 
     /// The size of one read.
     pub(in crate::fs) const READ_BYTES: usize = 128 << 10;
@@ -146,12 +150,11 @@ pub(super) mod page_cache {
         pub(in crate::fs) fn read_until(&self, file: &SharedFile, end: u64) {
             let (file, cursor) = (Arc::downgrade(file), Arc::downgrade(&self.0));
             Queue::ReadAhead.push(move || {
-                let mut buffer = vec![0; READ_BYTES];
                 while let Some((file, cursor)) = file.upgrade().zip(cursor.upgrade())
                     && let position = cursor.load(Ordering::Relaxed)
                     && position < end
                 {
-                    let next = match file.read_at(&mut buffer, position) {
+                    let next = match load(&file, position) {
                         Ok(0) | Err(_) => ENDED,
                         Ok(len) => position + len as u64,
                     };
@@ -159,6 +162,17 @@ pub(super) mod page_cache {
                 }
             });
         }
+    }
+
+    /// Brings the next bytes into the page cache, and returns their number. Sending them to `/dev/null` waits for the disk as a read does, but copies nothing.
+    fn load(file: &File, position: u64) -> io::Result<usize> {
+        thread_local! {
+                    static NULL: Option<File> = File::options().write(true).open("/dev/null").ok();
+        }
+        let sent = NULL.with(|null| {
+            sys::sendfile(null.as_ref()?.as_fd(), file.as_fd(), position, READ_BYTES).ok()
+        });
+        sent.map_or_else(|| file.read_at(&mut vec![0; READ_BYTES], position), Ok)
     }
 
     /// Each queue has its own thread, so that a replay and a backfill do not wait for each other.
