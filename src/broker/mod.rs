@@ -66,6 +66,7 @@ use read::reader::Reader;
 use store::Store;
 pub(crate) use write::deferred::Deferral;
 
+pub(crate) use crate::storage::Prefetch;
 #[cfg(feature = "schemas")]
 pub(crate) use caller::SchemaRecord;
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};

@@ -181,7 +181,7 @@ pub(crate) enum Event {
     Wakeup,
     /// The connection's next work budget.
     NextTurn,
-    /// The end of a pause that the broker has set, for a login or a quota.
+    /// The end of a pause that the broker has set, for a login, a quota or the disk.
     Unpause,
     /// Memory for a response of any size.
     Memory,

@@ -46,6 +46,7 @@ pub(crate) use probe::PROBE_BYTES;
 pub use read::batches::{BatchLimits, Batches};
 pub use read::fetch::Fetched;
 pub(crate) use read::limits::ReadLimits;
+pub(crate) use read::prefetch::Prefetch;
 pub use read::records::ReadOutcome;
 pub(crate) use read::select::{Selection, Wanted};
 pub use recovery::{OpenReport, StartFrom};

@@ -11,9 +11,11 @@ use crate::api::{
 };
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
+use crate::broker::read::reader::PREFETCH_POLL;
 use crate::broker::{Broker, FetchOptions, ProduceOptions, SlotResults};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, StoredRecord};
+use crate::storage::Prefetch;
 
 /// The interval at which a delayed append is tried again.
 const RETENTION_POLL_NANOS: u32 = 5_000_000;
@@ -181,6 +183,20 @@ impl<F: Fs> Caller<'_, F> {
         self.authorize(Read, Topic(target.topic))?
             .store
             .resolve_isolated(isolation, target, spec, now)
+    }
+
+    /// Whether a read may run without blocking on the disk. If not, the session pauses, and asks again. Errors are left to the read.
+    pub(crate) fn prefetch(&mut self, target: Target<'_>, offset: i64, read: Prefetch) -> bool {
+        if !self.may(Read, Topic(target.topic)) {
+            return true;
+        }
+        let store = &mut self.own_state().store;
+        let found = store.find_partition(target).ok();
+        let is_ready = found.is_none_or(|(key, _)| store.prefetch_log(key, offset, read));
+        if !is_ready {
+            self.wake_after(PREFETCH_POLL);
+        }
+        is_ready
     }
 
     pub(crate) fn browse(

@@ -14,7 +14,7 @@ use crate::broker::read::waiters::Wait;
 use crate::broker::{Outcome, Resumed, errors};
 use crate::fs::Fs;
 use crate::record::Isolation;
-use crate::storage::Error;
+use crate::storage::{Error, Prefetch};
 
 impl<F: Fs> Coordinator<'_, F> {
     /// CONSUME.
@@ -360,7 +360,10 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         if !self
             .store
-            .has_memory_to_read(reader, next.key, offset, room)
+            .prefetch(reader, next.key, offset, Prefetch::Forwards)
+            || !self
+                .store
+                .has_memory_to_read(reader, next.key, offset, room)
         {
             return Ok(Step::Wait);
         }

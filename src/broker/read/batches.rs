@@ -10,7 +10,7 @@ use crate::broker::store::Store;
 use crate::format::batch::HEAD_BYTES;
 use crate::fs::Fs;
 use crate::record::Isolation;
-use crate::storage::{Aborted, BatchLimits};
+use crate::storage::{Aborted, BatchLimits, Prefetch};
 use crate::work::{self, Budget};
 
 use super::batch_fetch::{BatchFetch, FetchOptions, Slot};
@@ -26,6 +26,9 @@ const MEMORY_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// A file range up to this size is copied into the response. The lookup has just read it, and `sendfile` would cost more.
 const COPY_BYTES_MAX: u64 = 8 * 1024;
 
+/// A response ends after so many partitions that wait for the disk. Loading more at once would only make them compete for memory and open files.
+const LOADING_MAX: usize = 8;
+
 /// One partition of a response.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionData {
@@ -33,6 +36,8 @@ pub(crate) struct PartitionData {
     /// How many offsets it spans.
     pub(in crate::broker) records: u64,
     pub(in crate::broker) has_more: bool,
+    /// Whether its records are being loaded from the disk.
+    is_loading: bool,
     pub(crate) high_watermark: i64,
     pub(crate) log_start: i64,
     pub(crate) last_stable_offset: i64,
@@ -47,6 +52,8 @@ pub(in crate::broker) struct Room {
     /// File ranges, each of which keeps a descriptor open until it is sent.
     files: u64,
     work: Budget,
+    /// The partitions that were left out because they wait for the disk.
+    loading: usize,
     /// Whether it has no batch yet: the first one is returned whatever its size.
     is_empty: bool,
 }
@@ -117,7 +124,17 @@ impl<F: Fs> Store<F> {
             return None;
         }
         let results = self.read_pending(reader, &mut fetch);
-        if !is_over && is_withheld(&results) {
+        // An empty response would tell a client that does not wait that there are no records.
+        let awaits_disk = || {
+            results
+                .iter()
+                .any(|(_, result)| result.as_ref().is_ok_and(|part| part.is_loading))
+                && self
+                    .waiters
+                    .fetches
+                    .has_room(fetch.connection, fetch.slots.len())
+        };
+        if is_withheld(&results) && (!is_over || awaits_disk()) {
             if !reader.wants_memory() {
                 self.waiters.retry(fetch.connection, now.mono);
             }
@@ -191,7 +208,7 @@ impl<F: Fs> Store<F> {
         fetch.is_ready
     }
 
-    /// The bytes that a slot has gained. `None` if waiting is pointless: it has an error, or as much as the fetch needs or can take.
+    /// The bytes that a slot has gained. `None` if waiting is pointless: it has an error, records so old that they have left memory, or as much as the fetch needs or can take.
     fn count_new_bytes(
         &mut self,
         key: PartitionKey,
@@ -210,6 +227,9 @@ impl<F: Fs> Store<F> {
             return None;
         }
         let max_bytes = part.max_bytes.min(options.size.max_bytes);
+        if !log.prefetch(from, Prefetch::bytes(max_bytes), self.time.turn_start) {
+            return None;
+        }
         let limits = BatchLimits {
             max_bytes,
             made_bytes: MEMORY_BYTES_MAX,
@@ -233,6 +253,7 @@ impl<F: Fs> Store<F> {
             memory: reader.room().unwrap_or(MEMORY_BYTES_MAX),
             files: self.context.files_per_response(),
             work: Budget::new(work::PHASE),
+            loading: 0,
             is_empty: true,
         }
     }
@@ -288,6 +309,12 @@ impl<F: Fs> Store<F> {
         let Some(limits) = room.limits(max_bytes).filter(|_| data.has_more) else {
             return Ok(data);
         };
+        if !self.prefetch(reader, key, offset, Prefetch::bytes(limits.max_bytes)) {
+            room.loading += 1;
+            data.is_loading = true;
+            return Ok(data);
+        }
+        let log = &mut self.written(key)?.log;
         let (found, aborted) = match log.read_batches_isolated(isolation, offset, limits) {
             Ok(found) => found,
             // The partition is healthy; a later fetch gets its records.
@@ -314,7 +341,7 @@ impl Room {
     pub(in crate::broker) fn limits(&self, max_bytes: u64) -> Option<BatchLimits> {
         let max_bytes = max_bytes.min(self.bytes);
         let has_room = self.is_empty || max_bytes > 0 && self.files > 0 && !self.work.is_spent();
-        has_room.then_some(BatchLimits {
+        (has_room && self.loading < LOADING_MAX).then_some(BatchLimits {
             max_bytes,
             made_bytes: self.memory,
             has_to: self.is_empty,
@@ -346,7 +373,7 @@ impl Room {
     }
 }
 
-/// Whether there are records, but no descriptor or memory to return any.
+/// Whether there are records, but all wait for the disk, a descriptor or memory.
 fn is_withheld(results: &SlotResults) -> bool {
     let mut parts = results.iter().map(|(_, result)| result.as_ref());
     parts

@@ -1,12 +1,17 @@
 //! Who reads, and within which limits. This is an argument beside the request, whose public type cannot grow.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use super::waiters::Parked;
 use crate::api::{ConnectionId, CrcMode, PartitionKey};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
+use crate::storage::Prefetch;
+
+/// The interval at which a reader checks whether its records have arrived from the disk.
+pub(in crate::broker) const PREFETCH_POLL: Duration = Duration::from_millis(1);
 
 /// The memory that a connection's responses may take now.
 #[derive(Debug, Default)]
@@ -85,6 +90,36 @@ impl Reader<'_> {
 }
 
 impl<F: Fs> Store<F> {
+    /// Whether a read may run without blocking on the disk. If not, its bytes are being loaded: the reader must wait, and is woken to ask again.
+    #[inline]
+    pub(in crate::broker) fn prefetch(
+        &mut self,
+        reader: Reader<'_>,
+        key: PartitionKey,
+        offset: i64,
+        read: Prefetch,
+    ) -> bool {
+        // A user of the library expects its response at once.
+        let is_ready = !reader.takes_parts() || self.prefetch_log(key, offset, read);
+        if !is_ready {
+            self.waiters
+                .retry_by(reader.connection, self.time.turn_start + PREFETCH_POLL);
+        }
+        is_ready
+    }
+
+    /// As [`Self::prefetch`], without the wakeup.
+    #[inline]
+    pub(in crate::broker) fn prefetch_log(
+        &mut self,
+        key: PartitionKey,
+        offset: i64,
+        read: Prefetch,
+    ) -> bool {
+        let partition = self.partitions.get_mut(key);
+        partition.is_none_or(|partition| partition.log.prefetch(offset, read, self.time.turn_start))
+    }
+
     /// Whether a read of decoded records may run now. A read is delayed rather than shortened, so its result does not depend on the load.
     pub(in crate::broker) fn has_memory_to_read(
         &mut self,

@@ -17,7 +17,7 @@ use crate::broker::store::Store;
 use crate::broker::{Outcome, Resumed, errors};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
-use crate::storage::{Error, Fetched, Log, ReadLimits};
+use crate::storage::{Error, Fetched, Log, Prefetch, ReadLimits};
 use crate::work::Budget;
 
 /// How long a request waits for a file descriptor, or for the rebuild of a transaction index, before it is refused.
@@ -261,6 +261,14 @@ impl<F: Fs> Store<F> {
         counted: &mut (u64, i64),
         is_over: bool,
     ) -> Result<Option<Response>, ReadError> {
+        if !self.prefetch(
+            reader,
+            at.key,
+            at.offset,
+            Prefetch::bytes(portion.max_bytes),
+        ) {
+            return Ok(None);
+        }
         let (partition, isolation) = (self.written(at.key)?, reader.isolation);
         let high_watermark = partition.log.read_end(isolation);
         let Portion {
@@ -428,7 +436,7 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// The next records of a READ; `None` while it waits for records, for memory or for another long read.
+    /// The next records of a READ; `None` while it waits for records, for the disk, for memory or for another long read.
     fn try_read(
         &mut self,
         reader: Reader<'_>,
@@ -443,6 +451,7 @@ impl<F: Fs> Store<F> {
             .iter()
             .position(|queued| *queued == reader.connection);
         if place > Some(0)
+            || !self.prefetch(reader, at.key, at.offset, limits.next_part())
             || !limits.is_continued
                 && !self.has_memory_to_read(reader, at.key, at.offset, limits.records)
         {

@@ -13,7 +13,7 @@ use crate::broker::store::Store;
 use crate::broker::{Outcome, Resumed};
 use crate::fs::Fs;
 use crate::record::Records;
-use crate::storage::Error;
+use crate::storage::{Error, Prefetch};
 use crate::work::{self, Budget};
 
 /// Payload bytes of one tail event. A peer's backlog can exceed its limit by so many.
@@ -161,6 +161,7 @@ impl<F: Fs> Store<F> {
     fn next_tail_event(&mut self, reader: Reader<'_>) -> Result<Option<TailEvent>, ReadError> {
         self.look_up_starts(reader)?;
         while let Some((key, number, offset)) = self.next_of_tail(reader)
+            && self.prefetch(reader, key, offset, Prefetch::Forwards)
             && self.has_memory_to_read(reader, key, offset, u64::MAX)
         {
             let at = Position {

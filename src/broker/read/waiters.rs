@@ -121,7 +121,7 @@ pub(in crate::broker) struct Waiters {
     is_woken: HashSet<PartitionKey>,
     /// A partition whose waiters are being named, and the one last named.
     begun: Option<(PartitionKey, ConnectionId)>,
-    /// Connections whose read had a transient error, and when they try again.
+    /// Connections whose read had a transient error or waits for the disk, and when they try again.
     retrying: Vec<ConnectionId>,
     retry_at: Duration,
     /// Connections whose READ takes several parts. Only the first proceeds, so that unfinished responses cannot fill the memory.
@@ -331,8 +331,13 @@ impl Waiters {
 
     /// A connection tries again a little later: its read had a transient error.
     pub(in crate::broker) fn retry(&mut self, connection: ConnectionId, mono: Duration) {
-        if self.retrying.is_empty() {
-            self.retry_at = mono + RETRY_INTERVAL;
+        self.retry_by(connection, mono + RETRY_INTERVAL);
+    }
+
+    /// Wakes a connection at this time or earlier, if it waits then.
+    pub(super) fn retry_by(&mut self, connection: ConnectionId, at: Duration) {
+        if self.retrying.is_empty() || at < self.retry_at {
+            self.retry_at = at;
         }
         self.retrying.push(connection);
     }

@@ -14,7 +14,7 @@ use crate::api::{
     counted, quoted,
 };
 use crate::auth::{Operation, Resource};
-use crate::broker::{Caller, contents};
+use crate::broker::{Caller, Prefetch, contents};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
@@ -61,6 +61,8 @@ struct Place {
 struct Asked {
     topic: Vec<u8>,
     places: Vec<Place>,
+    /// How many of them have been found in memory.
+    prefetched: usize,
     /// These are not read, but stay in the cursor.
     offline: Vec<Place>,
     max: u64,
@@ -88,18 +90,17 @@ pub(super) fn start<F: Fs>(
 ) -> Started<F> {
     let caller = &mut context.caller;
     caller.check(Operation::Read, Resource::Topic(topic))?;
-    let mut asked = Asked::parse(topic, query, caller)?;
-    if let Some(body) = asked.answer(caller)? {
-        return Ok(context.respond(Ok(body)));
-    }
-    let partitions = asked.places.iter().map(|place| place.partition);
-    caller.await_records(topic, partitions, asked.until)?;
-    Ok(Step::Continue(Box::new(asked), Event::Wakeup))
+    Box::new(Asked::parse(topic, query, caller)?).first_attempt(context)
 }
 
-/// A request that waits for records.
+/// A request that waits for the disk, or for records.
 impl<F: Fs> Pending<F, Client> for Asked {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        if self.prefetched < self.places.len() {
+            return self
+                .first_attempt(context)
+                .unwrap_or_else(|fault| context.respond(Err(fault)));
+        }
         let Some(body) = self.answer(&mut context.caller).transpose() else {
             return Step::Continue(self, Event::Wakeup);
         };
@@ -120,6 +121,27 @@ impl<F: Fs> Pending<F, Client> for Asked {
 }
 
 impl Asked {
+    /// Waits for the disk, and then responds or begins to wait for records.
+    fn first_attempt<F: Fs>(mut self: Box<Self>, context: &mut Context<'_, F>) -> Started<F> {
+        let caller = &mut context.caller;
+        let read = Prefetch::Limited {
+            records: self.search.as_ref().map_or(self.max, |_| SEEN_MAX),
+            bytes: BYTES_MAX / self.places.len().max(1) as u64,
+        };
+        while let Some(place) = self.places.get(self.prefetched) {
+            if !caller.prefetch(target(&self.topic, place.partition), place.next, read) {
+                return Ok(Step::Continue(self, Event::Unpause));
+            }
+            self.prefetched += 1;
+        }
+        if let Some(body) = self.answer(caller)? {
+            return Ok(context.respond(Ok(body)));
+        }
+        let partitions = self.places.iter().map(|place| place.partition);
+        caller.await_records(&self.topic, partitions, self.until)?;
+        Ok(Step::Continue(self, Event::Wakeup))
+    }
+
     /// Takes a request apart, and finds where it begins in each partition.
     fn parse<F: Fs>(
         topic: &[u8],
@@ -150,6 +172,7 @@ impl Asked {
         let mut asked = Self {
             topic: topic.to_owned(),
             places: Vec::new(),
+            prefetched: 0,
             offline: Vec::new(),
             max,
             search: needle(search, search_hex)?,

@@ -16,6 +16,7 @@ pub(super) mod marks;
 mod producer_limit;
 pub(super) mod producers;
 pub(super) mod renames;
+pub(super) mod residency;
 mod roll;
 pub(super) mod segments;
 pub(super) mod snapshots;
@@ -92,6 +93,8 @@ pub struct Log<F: Fs> {
     /// A torn end that is still in the active segment: the disk had no room for its copy.
     pub(super) pending_cut: Option<PendingCut>,
     pub(super) late: LateRecords,
+    /// Only for a log whose old records have been read.
+    pub(super) residency: Option<Box<residency::Residency>>,
     pub(super) health: Health,
 }
 

@@ -1,5 +1,6 @@
 //! When a read of records ends, or pauses until a later call.
 
+use super::prefetch::Prefetch;
 use crate::api::CrcMode;
 use crate::format::{StoredRecords, v2};
 use crate::record::{Records, StoredRecord};
@@ -33,6 +34,14 @@ impl ReadLimits {
             bytes: bytes.max(1),
             in_parts,
             is_continued: false,
+        }
+    }
+
+    /// What the next part reads.
+    pub(crate) fn next_part(self) -> Prefetch {
+        Prefetch::Limited {
+            records: self.records,
+            bytes: self.bytes.min(PART_BYTES),
         }
     }
 

@@ -8,6 +8,7 @@ pub(super) mod fetch;
 pub(super) mod limits;
 pub(super) mod locate;
 mod overview;
+pub(super) mod prefetch;
 pub(super) mod records;
 pub(super) mod select;
 pub(super) mod times;

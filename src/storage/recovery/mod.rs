@@ -465,6 +465,7 @@ impl<F: Fs> Opening<'_, F> {
             open_batch: None,
             unsynced: Unsynced::default(),
             late: LateRecords::default(),
+            residency: None,
             renames: Renames::default(),
             cleaned,
             producers: Producers::default(),

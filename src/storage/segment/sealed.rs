@@ -11,7 +11,8 @@ use std::io;
 use std::rc::Rc;
 
 use crate::format::Layout;
-use crate::fs::{Fs, OpenMode, is_no_file};
+use crate::fs::task::Task;
+use crate::fs::{File, Fs, OpenMode, ReadAt, is_no_file};
 
 use super::SealedName;
 use super::index_rows;
@@ -202,6 +203,8 @@ pub(in crate::storage) struct Handles<F: Fs> {
     held: RefCell<HashMap<(u64, i64), Held<F>>>,
     uses: RefCell<u64>,
     capacity: u64,
+    /// The log and base offset of the segment that a task is loading.
+    loading: RefCell<Option<(u64, i64, Task<()>)>>,
 }
 
 impl<F: Fs> Handles<F> {
@@ -209,6 +212,7 @@ impl<F: Fs> Handles<F> {
         Self {
             held: RefCell::new(HashMap::new()),
             uses: RefCell::new(0),
+            loading: RefCell::new(None),
             capacity: OPEN_SEALED_MAX.min(descriptor_limit / 8),
         }
     }
@@ -236,6 +240,50 @@ impl<F: Fs> Handles<F> {
         let (files, used) = (Rc::clone(&opened), use_number);
         held.insert((log, base), Held { files, used });
         Ok(opened)
+    }
+
+    /// Whether a segment can be opened without waiting for the disk. Opening checks both indexes and both ends of the log, so a task first does
+    /// the same, which leaves those pages in memory. One task runs at a time.
+    pub(in crate::storage) fn prefetch(&self, fs: &F, log: u64, name: &SealedName<'_>) -> bool {
+        let SealedName {
+            dir,
+            base,
+            upper,
+            size,
+            interval,
+        } = *name;
+        if self.held.borrow().contains_key(&(log, base)) {
+            return true;
+        }
+        let mut loading = self.loading.borrow_mut();
+        let is_own = loading
+            .as_ref()
+            .is_some_and(|(id, first, _)| (*id, *first) == (log, base));
+        loading.take_if(|(_, _, task)| task.is_over());
+        // A probe loads the page that it tests, so it must not run before a task can start.
+        if is_own || loading.is_some() {
+            return loading.is_none();
+        }
+        let is_resident = |suffix| {
+            let file = fs.open(&segment_file(dir, base, suffix), OpenMode::Read)?;
+            file.is_resident(file.len()?.saturating_sub(1), 1)
+        };
+        if is_resident("log").unwrap_or(true) && is_resident("index").unwrap_or(true) {
+            return true;
+        }
+        let dir = dir.to_owned();
+        let task = fs.spawn(move |fs| {
+            let name = SealedName {
+                dir: &dir,
+                base,
+                upper,
+                size,
+                interval,
+            };
+            drop(SealedFiles::open_checked(fs, &name));
+        });
+        *loading = Some((log, base, task));
+        false
     }
 
     /// Forgets one segment of a log.

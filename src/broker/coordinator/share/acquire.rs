@@ -18,7 +18,7 @@ use crate::broker::read::batches::Room;
 use crate::broker::read::reader::Reader;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
-use crate::storage::{Error, Selection, Wanted};
+use crate::storage::{Error, Prefetch, Selection, Wanted};
 use crate::work::{self, Budget};
 
 /// The size of a job in a response, without its payload.
@@ -71,8 +71,13 @@ impl<F: Fs> Coordinator<'_, F> {
             Vec::new(),
             Budget::new(work::PHASE / 2),
         );
+        let mut awaits_disk = false;
         for id in ready {
             if left == 0 || budget.is_spent() {
+                break;
+            }
+            awaits_disk = !self.prefetch_shared(id, request);
+            if awaits_disk {
                 break;
             }
             let before = left;
@@ -86,7 +91,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 errors.push((id, error));
             }
         }
-        let is_interrupted = budget.is_spent() || request.reader.wants_memory();
+        let is_interrupted = awaits_disk || budget.is_spent() || request.reader.wants_memory();
         if left < request.max_records
             || !errors.is_empty()
             || request.deadline <= mono && !is_interrupted
@@ -103,10 +108,24 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         if budget.is_spent() {
             waiters.wake_one(connection);
-        } else {
+        } else if !awaits_disk {
             self.wake_successors(connection);
         }
         None
+    }
+
+    /// Whether the next records to deliver are in memory.
+    fn prefetch_shared(&mut self, id: ShareId, request: &Acquisition<'_>) -> bool {
+        let end = self
+            .store
+            .log(id.key)
+            .map(|log| log.read_end(request.isolation));
+        let candidate = end.and_then(|end| self.groups.shares.candidate(id, end, &request.config));
+        let read = Prefetch::bytes(RESPONSE_BYTES_MAX);
+        candidate.is_none_or(|next| {
+            self.store
+                .prefetch(request.reader, id.key, next.offsets.start, read)
+        })
     }
 
     fn may_deliver(&self, id: ShareId, config: &ShareConfig, isolation: Isolation) -> bool {

@@ -11,6 +11,7 @@ mod activity;
 mod admin;
 mod allocations;
 mod bulk;
+mod cold_reads;
 mod deleted_files;
 mod fetch;
 mod http_writes;

@@ -239,6 +239,9 @@ impl Search {
         let (query, partition) = (&*self.query, scan.unread.partition);
         let (topic, decoders) = (&*query.topic, query.decoders);
         let Some(window) = window else {
+            if !scan.prefetch(topic, &mut context.caller) {
+                return Ok(Continue(Event::Unpause));
+            }
             *window = scan.read(topic, &mut context.caller)?;
             return Ok(Break(()));
         };
@@ -289,10 +292,7 @@ impl Search {
                 break;
             }
         }
-        if let Some(&position) = window.pending.last() {
-            scan.rewind(position);
-            scan.matches_max = scan.matches_max.saturating_mul(2);
-        }
+        scan.end_window(window);
         self.lost.extend(Some(partition).zip(window.lost.take()));
         self.queue.extend(scan.priority().zip(Some(*index)));
         self.current = None;

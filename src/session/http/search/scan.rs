@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::{AddAssign, Range};
 
 use crate::api::RequestError;
-use crate::broker::Caller;
+use crate::broker::{Caller, Prefetch};
 use crate::fs::Fs;
 use crate::record::{Record, Records};
 use crate::session::target;
@@ -102,8 +102,16 @@ impl Scan {
         }
     }
 
+    /// Leaves the records that were not evaluated to a later window, which may keep more matches.
+    pub(super) fn end_window(&mut self, window: &Window) {
+        if let Some(&position) = window.pending.last() {
+            self.rewind(position);
+            self.matches_max = self.matches_max.saturating_mul(2);
+        }
+    }
+
     /// Makes this record the next to be read.
-    pub(super) fn rewind(&mut self, position: Position) {
+    fn rewind(&mut self, position: Position) {
         self.unread.rank = position.rank;
         match self.order {
             Order::Newest => self.unread.offsets.end = position.offset + 1,
@@ -117,6 +125,20 @@ impl Scan {
             self.rewind(unsent.position);
         }
         self.unread
+    }
+
+    /// Whether the next window is in memory. If not, the session pauses.
+    pub(super) fn prefetch<F: Fs>(&self, topic: &[u8], caller: &mut Caller<'_, F>) -> bool {
+        let Range { start, end } = self.unread.offsets;
+        let (offset, read) = match self.order {
+            Order::Newest => (end - self.width.min(end - start), Prefetch::Backwards),
+            Order::Oldest | Order::Follow => (start, Prefetch::Forwards),
+        };
+        caller.prefetch(
+            target(topic, self.unread.partition),
+            self.retry_from.unwrap_or(offset),
+            read,
+        )
     }
 
     /// Reads the next window. `None` if it was too wide; the next call reads at most half of it.

@@ -9,7 +9,7 @@ use crate::api::replay::{Action, Candidate, Letter, PartitionState, Replay, Stop
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, OffsetSpec, Payload, Run, Stretch, counted, quoted, word};
 use crate::auth::{Operation, Resource};
-use crate::broker::Caller;
+use crate::broker::{Caller, Prefetch};
 use crate::format::{header_block, headers};
 use crate::fs::Fs;
 use crate::record::TxnOutcome;
@@ -109,6 +109,13 @@ impl Replaying {
         if let Action::Read(range) = action {
             if self.0.remembered() >= LETTERS_MAX {
                 return Ok(context.respond(Ok(self.summary())));
+            }
+            let source = target(&self.0.topic, partition);
+            if !context
+                .caller
+                .prefetch(source, range.start, Prefetch::bytes(PART_BYTES))
+            {
+                return Ok(Step::Continue(self, Event::Unpause));
             }
             self.read(partition, range, context)?;
             action = self.0.next_action(state);
