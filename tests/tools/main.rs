@@ -15,6 +15,7 @@ mod configuration;
 mod container;
 mod dump;
 mod import;
+mod release_0_5_0;
 mod restore;
 mod run;
 mod schemas;
