@@ -452,6 +452,9 @@ fn log_page_url(args: &Args, address: Option<(String, u16)>) {
 fn announce(mut addresses: Vec<Address>, data_dir: &Path, banner: &str) {
     addresses.sort_by_key(|address| address.unix_path().is_some());
     let addresses: Vec<String> = addresses.iter().map(Address::to_string).collect();
+    if cfg!(debug_assertions) {
+        log::info!("this is a slow, unoptimized build; for real use, build with --release");
+    }
     let line = format!(
         "mini-broker {} ready on {}, data in {}\n{banner}",
         env!("CARGO_PKG_VERSION"),
