@@ -29,9 +29,6 @@ const WAITING_MAX: i32 = 4096;
 /// What a Unix socket's file never allows: anything to others. Of the rest the process's umask may take away more.
 const UNIX_UMASK: u32 = 0o117;
 
-/// Whether `SO_REUSEADDR` lets 127.0.0.1 and 0.0.0.0 listen on the same port. Clients would then reach either program.
-const REUSE_ALLOWS_OVERLAP: bool = cfg!(any(not(target_os = "linux"), feature = "portable"));
-
 /// A listener on this machine accepts a connection sooner than this.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -179,7 +176,8 @@ fn leaves_ipv4(address: SocketAddr, all: &[Address]) -> bool {
 }
 
 fn listen_on(address: SocketAddr, is_only_v6: bool) -> io::Result<TcpListener> {
-    if REUSE_ALLOWS_OVERLAP && address.port() != 0 {
+    // On macOS, `SO_REUSEADDR` lets 127.0.0.1 and 0.0.0.0 listen on the same port. Clients would then reach either program.
+    if crate::sys::is_portable() && address.port() != 0 {
         // Binding proves that the address is local. The socket must go, or it would get the probe.
         drop(bound_socket(address, is_only_v6)?);
         if has_listener(address, is_only_v6) {

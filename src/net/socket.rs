@@ -52,7 +52,7 @@ impl Socket {
     /// Asks for all of its events.
     pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
         let interests = Interest::READABLE | Interest::WRITABLE;
-        let interests = sys::URGENT_DATA.map_or(interests, |urgent| interests | urgent);
+        let interests = sys::urgent_data().map_or(interests, |urgent| interests | urgent);
         registry.register(&mut SourceFd(&self.as_fd().as_raw_fd()), token, interests)
     }
 }

@@ -63,7 +63,7 @@ impl From<&mio::event::Event> for Readiness {
             read_closed: event.is_read_closed(),
             write_closed: event.is_write_closed(),
             error: event.is_error(),
-            urgent: event.is_priority() || crate::sys::URGENT_DATA.is_none(),
+            urgent: event.is_priority() || crate::sys::urgent_data().is_none(),
         }
     }
 }

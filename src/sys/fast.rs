@@ -17,14 +17,32 @@ use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
 use super::{Advice, checked, write_zeros};
 
+/// Returns the result of the portable form instead, if that was chosen.
+macro_rules! or_portable {
+    ($name:ident $arguments:tt) => {
+        if super::is_portable() {
+            return super::portable::$name $arguments;
+        }
+    };
+}
+
 /// The flag of `send` that holds bytes back for those that follow.
-pub(super) const SEND_MORE: i32 = libc::MSG_MORE;
+pub(super) fn send_more() -> i32 {
+    or_portable!(send_more());
+    libc::MSG_MORE
+}
 
 /// The interest in TCP urgent data. Where it is not reported, a short read does not prove that a socket is empty.
-pub(crate) const URGENT_DATA: Option<Interest> = Some(Interest::PRIORITY);
+pub(crate) fn urgent_data() -> Option<Interest> {
+    or_portable!(urgent_data());
+    Some(Interest::PRIORITY)
+}
 
 /// A shell command that prints the children of the process `$pid`.
-pub(crate) const LIST_CHILDREN: &str = r#"cat /proc/"$pid"/task/*/children"#;
+pub(crate) fn list_children() -> &'static str {
+    or_portable!(list_children());
+    r#"cat /proc/"$pid"/task/*/children"#
+}
 
 /// Sends up to `len` bytes of `file` from `position` to a socket, without a copy through this process; the file's own cursor does not
 /// move. Returns how many; 0 means that the file ends before `position`.
@@ -37,6 +55,7 @@ pub fn sendfile(
     position: u64,
     len: usize,
 ) -> io::Result<usize> {
+    or_portable!(sendfile(socket, file, position, len));
     let mut at = position;
     let sent = retry_on_intr(|| rustix::fs::sendfile(socket, file, Some(&mut at), len))?;
     Ok(sent)
@@ -47,6 +66,7 @@ pub fn sendfile(
 /// # Errors
 /// What the system says; `StorageFull` where there is no room.
 pub fn allocate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
+    or_portable!(allocate(file, len));
     if len == 0 {
         return Ok(());
     }
@@ -62,6 +82,7 @@ pub fn allocate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
 /// # Errors
 /// What the system says.
 pub fn start_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Result<()> {
+    or_portable!(start_writeback(file, position, len));
     let (at, len) = (offset(position)?, offset(len)?);
     let flags = libc::SYNC_FILE_RANGE_WRITE;
     // SAFETY: the descriptor is borrowed, so open; the call touches no memory of ours.
@@ -73,6 +94,7 @@ pub fn start_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Res
 /// # Errors
 /// What the system says; an error of the write is told once, here or by the next sync of this descriptor.
 pub fn finish_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Result<()> {
+    or_portable!(finish_writeback(file, position, len));
     let (at, len) = (offset(position)?, offset(len)?);
     let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
         | libc::SYNC_FILE_RANGE_WRITE
@@ -86,6 +108,7 @@ pub fn finish_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Re
 /// # Errors
 /// What the system says.
 pub fn advise(file: BorrowedFd<'_>, position: u64, len: u64, advice: Advice) -> io::Result<()> {
+    or_portable!(advise(file, position, len, advice));
     let advice = match advice {
         Advice::DontNeed => rustix::fs::Advice::DontNeed,
         Advice::WillNeed => rustix::fs::Advice::WillNeed,
@@ -101,11 +124,13 @@ pub fn advise(file: BorrowedFd<'_>, position: u64, len: u64, advice: Advice) -> 
 /// # Errors
 /// What the system says.
 pub fn is_byte_resident(file: BorrowedFd<'_>, position: u64) -> io::Result<bool> {
+    or_portable!(is_byte_resident(file, position));
     Ok(probe_byte(file, position)?.unwrap_or(true))
 }
 
 /// As [`is_byte_resident`]; `None` where the file system cannot tell.
 pub(crate) fn probe_byte(file: BorrowedFd<'_>, position: u64) -> io::Result<Option<bool>> {
+    or_portable!(probe_byte(file, position));
     let mut byte = [0];
     let mut place = [IoSliceMut::new(&mut byte)];
     let nowait = ReadWriteFlags::NOWAIT;
@@ -119,6 +144,7 @@ pub(crate) fn probe_byte(file: BorrowedFd<'_>, position: u64) -> io::Result<Opti
 
 /// Whether the page cache has all pages of a range that is not empty. It has none after the end of the file.
 pub(crate) fn are_pages_cached(file: &File, range: Range<u64>) -> io::Result<bool> {
+    or_portable!(are_pages_cached(file, range));
     let page_bytes = rustix::param::page_size();
     let start = range.start - range.start % page_bytes as u64;
     let len = usize::try_from(range.end - start).map_err(|_| io::ErrorKind::InvalidInput)?;
@@ -137,6 +163,7 @@ pub(crate) fn are_pages_cached(file: &File, range: Range<u64>) -> io::Result<boo
 /// # Errors
 /// What the system says.
 pub fn sync_filesystem(file: BorrowedFd<'_>) -> io::Result<()> {
+    or_portable!(sync_filesystem(file));
     Ok(rustix::fs::syncfs(file)?)
 }
 
@@ -146,6 +173,7 @@ pub fn sync_filesystem(file: BorrowedFd<'_>) -> io::Result<()> {
 /// # Errors
 /// What the system says.
 pub fn is_syncfs_reliable(path: &Path) -> io::Result<bool> {
+    or_portable!(is_syncfs_reliable(path));
     // The number's type differs between systems.
     let kind = i128::from(rustix::fs::statfs(path)?.f_type);
     let known = [
@@ -163,6 +191,7 @@ fn offset(value: u64) -> io::Result<i64> {
 /// How many descriptors this process has open. Newer kernels tell it as the size of the directory, older ones want it counted.
 pub(crate) fn open_descriptors() -> u64 {
     const OWN: &str = "/proc/self/fd";
+    or_portable!(open_descriptors());
     match fs::metadata(OWN) {
         Ok(metadata) if metadata.len() > 0 => metadata.len(),
         Ok(_) => fs::read_dir(OWN).map_or(0, |names| names.count() as u64),
@@ -172,6 +201,7 @@ pub(crate) fn open_descriptors() -> u64 {
 
 /// Runs `call` with the file permissions of another user, who also owns what it creates. It has no effect unless the process is root.
 pub(crate) fn with_file_owner<T>(uid: u32, gid: u32, call: impl FnOnce() -> T) -> T {
+    or_portable!(with_file_owner(uid, gid, call));
     // SAFETY: the calls take numbers, and affect only this thread.
     let switch = |uid, gid| unsafe { (libc::setfsuid(uid), libc::setfsgid(gid)) };
     let (old_uid, old_group) = switch(uid, gid);
@@ -182,6 +212,7 @@ pub(crate) fn with_file_owner<T>(uid: u32, gid: u32, call: impl FnOnce() -> T) -
 
 /// The process groups in which `root` or one of its descendants is stopped by a signal.
 pub(crate) fn stopped_groups(root: i32) -> BTreeSet<i32> {
+    or_portable!(stopped_groups(root));
     let (mut groups, mut pending) = (BTreeSet::new(), vec![root]);
     while let Some(pid) = pending.pop() {
         // A process may end at any moment. Its name may hold any bytes, and is followed by state, parent and group.
@@ -202,10 +233,12 @@ pub(crate) fn stopped_groups(root: i32) -> BTreeSet<i32> {
 
 /// An empty file without a name.
 pub(crate) fn anonymous_file() -> io::Result<File> {
+    or_portable!(anonymous_file());
     Ok(memfd_create("value", MemfdFlags::CLOEXEC)?.into())
 }
 
 /// The address of a Unix socket that local processes find by its name. It is abstract, so it leaves no file.
-pub(crate) fn local_socket(name: &str, _owner: u32) -> io::Result<SocketAddr> {
+pub(crate) fn local_socket(name: &str, owner: u32) -> io::Result<SocketAddr> {
+    or_portable!(local_socket(name, owner));
     SocketAddr::from_abstract_name(name)
 }

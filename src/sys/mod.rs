@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -18,25 +19,34 @@ use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 use socket2::SockRef;
 
-#[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "fast.rs")]
-#[cfg_attr(
-    any(not(target_os = "linux"), feature = "portable"),
-    path = "portable.rs"
-)]
-mod calls;
 mod deprecated;
+#[cfg(target_os = "linux")]
+mod fast;
 mod interfaces;
 mod map;
+mod portable;
 #[cfg_attr(target_os = "linux", path = "linux.rs")]
 #[cfg_attr(target_os = "macos", path = "macos.rs")]
 mod system;
 
-pub use calls::*;
 pub use deprecated::*;
+#[cfg(target_os = "linux")]
+pub use fast::*;
 #[cfg(feature = "cli")]
 pub(crate) use interfaces::interface_addresses;
 pub use map::RawMap;
+#[cfg(not(target_os = "linux"))]
+pub use portable::*;
 pub use system::*;
+
+/// Whether only POSIX calls are used, as on macOS. A debug build can choose that at run time, so that one build tests both forms.
+#[inline]
+pub(crate) fn is_portable() -> bool {
+    static IS_CHOSEN: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os("PORTABLE_SYSTEM_CALLS").is_some());
+    cfg!(any(not(target_os = "linux"), feature = "portable"))
+        || cfg!(debug_assertions) && *IS_CHOSEN
+}
 
 /// Through libc, like `Instant`, so that a preloaded library such as libfaketime shifts all clocks alike.
 #[inline]
@@ -72,7 +82,7 @@ pub(crate) fn suspended_time() -> Duration {
 /// # Errors
 /// What the system says; `WouldBlock` where the socket is full.
 pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], more: bool) -> io::Result<usize> {
-    let flags = libc::MSG_NOSIGNAL | if more { SEND_MORE } else { 0 };
+    let flags = libc::MSG_NOSIGNAL | if more { send_more() } else { 0 };
     loop {
         match SockRef::from(&socket).send_with_flags(bytes, flags) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

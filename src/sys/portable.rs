@@ -1,9 +1,11 @@
-//! The items of `fast.rs`, which explains them, with POSIX calls alone. macOS uses these, and so does Linux with the feature `portable`.
+//! The items of `fast.rs`, which explains them, with POSIX calls alone. macOS uses these, and so does Linux if `is_portable` says so.
 
-#![expect(
+#![allow(
     clippy::missing_errors_doc,
+    clippy::unnecessary_wraps,
     missing_docs,
-    reason = "fast.rs has the documentation"
+    unreachable_pub,
+    reason = "fast.rs has the documentation, and decides the signatures"
 )]
 
 use std::collections::BTreeSet;
@@ -21,9 +23,17 @@ use rustix::io::retry_on_intr;
 
 use super::{Advice, send, write_zeros};
 
-pub(super) const SEND_MORE: i32 = 0;
-pub(crate) const URGENT_DATA: Option<Interest> = None;
-pub(crate) const LIST_CHILDREN: &str = r#"pgrep -P "$pid""#;
+pub(super) fn send_more() -> i32 {
+    0
+}
+
+pub(crate) fn urgent_data() -> Option<Interest> {
+    None
+}
+
+pub(crate) fn list_children() -> &'static str {
+    r#"pgrep -P "$pid""#
+}
 
 /// Copies through a buffer. What the socket does not take is read again by the next call.
 pub fn sendfile(

@@ -84,7 +84,7 @@ impl<K: Copy> JobProcesses<K> {
         pipe::register(SIGCHLD, sender)?;
         let (guard_input, input) = UnixStream::pair()?;
         let guard = Command::new("sh")
-            .args(["-c", GUARD, sys::LIST_CHILDREN])
+            .args(["-c", GUARD, sys::list_children()])
             .process_group(0)
             .stdin(OwnedFd::from(input))
             .stdout(Stdio::null())
