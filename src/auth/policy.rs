@@ -170,6 +170,12 @@ impl Policy {
             }
     }
 
+    /// Whether clients without a login are allowed anything, from any address.
+    pub(crate) fn has_anonymous_access(&self) -> bool {
+        let acls = self.acls.of_user(ANONYMOUS);
+        acls.iter().any(|acl| acl.permission == Permission::Allow)
+    }
+
     pub(crate) fn allows(
         &self,
         principal: &Principal,

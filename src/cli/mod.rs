@@ -17,6 +17,7 @@ pub mod import;
 mod kafka_scripts;
 mod launch;
 mod limits;
+mod listener_protocol;
 mod mirror;
 mod new_topics;
 mod old_records;

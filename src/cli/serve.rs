@@ -15,6 +15,7 @@ use log::LevelFilter;
 
 use crate::addr::Address;
 use crate::api::counted;
+use crate::auth::Policy;
 use crate::broker::{Broker, Settings, policy_store};
 use crate::clock::{Clock, ListeningClock};
 use crate::config::{
@@ -22,11 +23,13 @@ use crate::config::{
     MAX_MEMORY_BYTES, MAX_PARTITIONS, MAX_TOPICS, MIN_FREE_BYTES, RETENTION_TOTAL_BYTES,
 };
 use crate::fs::disk::DiskFs;
+use crate::net::rules::ListenerRules;
 use crate::net::{self, Bound, EventLoop, HttpSettings, LISTENERS_MAX, Limits};
 use crate::protocol::line;
 use crate::storage::FsyncPolicy;
 use crate::sys;
 
+use super::listener_protocol::Protocols;
 use super::new_topics::NewTopic;
 use super::run::Supervisor;
 use super::tls_flags::TlsFlags;
@@ -67,6 +70,9 @@ pub struct Args {
     /// Whether no flag, variable or file has set `listen`.
     #[arg(skip)]
     pub(super) has_default_listen: bool,
+
+    #[arg(skip)]
+    pub(super) protocols: Protocols,
 
     /// Address that Kafka clients get instead of the one they connected to: HOST:PORT, once for each TCP address of --listen, in their order
     #[arg(long, value_name = "ADDR")]
@@ -274,7 +280,8 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
             counted(args.listen.len(), "time")
         )));
     }
-    args.tls.check()?;
+    let has_tls_listener = (0..args.listen.len()).any(|index| args.protocols.of(index).has_tls);
+    args.tls.check(has_tls_listener)?;
     check_advertised(args)
 }
 
@@ -299,9 +306,7 @@ fn serve(args: &Args, container: &Container, command: &[OsString]) -> Result<Exi
     limits::report(args.max_partitions);
     let addresses: Vec<Address> = listeners.iter().map(Bound::address).collect();
     add_loopback_aliases(args, &mut listeners);
-    if !broker.is_protected() {
-        args.tls.warn_if_exposed(&addresses);
-    }
+    let rules = listener_rules(args, &addresses, broker.policy(), tls.has_certificate());
     let (supervisor, stop) = if command.is_empty() {
         let stop = signals::catch_stops().map_err(|e| failed("catching signals", e))?;
         (None, stop)
@@ -314,6 +319,7 @@ fn serve(args: &Args, container: &Container, command: &[OsString]) -> Result<Exi
     let serving = EventLoop::new(broker, listeners, stop, clock, args.limits(max_descriptors))
         .map_err(|e| failed("polling sockets", e))?
         .tls(tls)
+        .listener_rules(&rules)
         .max_connections_per_ip(args.max_connections_per_ip)
         .advertise(advertised)
         .published_ports(container.published_ports.clone())
@@ -335,6 +341,26 @@ fn serve(args: &Args, container: &Container, command: &[OsString]) -> Result<Exi
     serving.run().map_err(Failure::Failed)?;
     log::info!("stopped");
     Ok(supervisor.map_or(ExitCode::SUCCESS, |mut supervisor| supervisor.finish()))
+}
+
+/// Pairs each bound address with its rules, and logs who gets in there.
+fn listener_rules(
+    args: &Args,
+    addresses: &[Address],
+    policy: &Policy,
+    has_certificate: bool,
+) -> Vec<(Address, ListenerRules)> {
+    let mut listeners = Vec::new();
+    for (index, address) in addresses.iter().enumerate() {
+        let rules = args.tls.rules(args.protocols.of(index));
+        let clients = args.tls.describe(rules, policy, has_certificate);
+        log::info!("listener {address} admits {clients}");
+        listeners.push((address.clone(), rules));
+    }
+    if !policy.is_protected() {
+        args.tls.warn_if_exposed(&listeners);
+    }
+    listeners
 }
 
 /// Makes the default listener, and each one on `localhost`, reachable through both IPv4 and IPv6.

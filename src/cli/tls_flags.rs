@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use crate::addr::Address;
-use crate::net::tls::acceptor::{Acceptor, Plaintext};
+use crate::auth::Policy;
+use crate::net::rules::{ListenerRules, Plaintext};
+use crate::net::tls::acceptor::Acceptor;
 use crate::net::tls::identity::{ClientCa, IdentityFiles};
 
 use super::Failure;
+use super::listener_protocol::Protocol;
 use super::secure::certificates;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -33,12 +36,12 @@ pub(super) struct TlsFlags {
 }
 
 impl TlsFlags {
-    pub(super) fn check(&self) -> Result<(), Failure> {
+    pub(super) fn check(&self, has_tls_listener: bool) -> Result<(), Failure> {
         let problem = if !self.require_client_cert {
             return Ok(());
         } else if self.tls_client_ca.is_none() {
             "needs the clients' CA; give --tls-client-ca, or ssl.truststore.location with ssl.truststore.type=PEM"
-        } else if self.plaintext == Plaintext::Any {
+        } else if self.plaintext == Plaintext::Any && !has_tls_listener {
             "has no effect if every client may omit TLS; set --plaintext to none or local"
         } else {
             return Ok(());
@@ -63,7 +66,7 @@ impl TlsFlags {
                 "--plaintext none: all clients are refused until there is a certificate; run `mini-broker secure`"
             );
         }
-        Ok(Acceptor::new(files, self.plaintext).renewing_with(certificates::renew))
+        Ok(Acceptor::new(files).renewing_with(certificates::renew))
     }
 
     pub(super) fn has_certificate(&self, data_dir: &Path) -> Result<bool, Failure> {
@@ -79,15 +82,59 @@ impl TlsFlags {
         IdentityFiles::open(data_dir, pair, client_ca).map_err(Failure::Failed)
     }
 
+    /// `--plaintext any` does not apply to a listener that is declared with TLS.
+    pub(super) fn rules(&self, protocol: Protocol) -> ListenerRules {
+        let plaintext = match self.plaintext {
+            Plaintext::Any if protocol.has_tls && self.require_client_cert => Plaintext::None,
+            Plaintext::Any if protocol.has_tls => Plaintext::Local,
+            given => given,
+        };
+        ListenerRules {
+            plaintext,
+            is_login_required: protocol.has_sasl,
+        }
+    }
+
+    /// Says who gets in through a listener, for the log.
+    pub(super) fn describe(
+        &self,
+        rules: ListenerRules,
+        policy: &Policy,
+        has_certificate: bool,
+    ) -> String {
+        let who = if !policy.is_protected() {
+            "everyone, without a login"
+        } else if policy.has_anonymous_access() && !rules.is_login_required {
+            "users, and clients without a login as ANONYMOUS"
+        } else {
+            "only users who log in"
+        };
+        let tls = if self.require_client_cert {
+            "TLS with a client certificate"
+        } else {
+            "TLS"
+        };
+        let need = match rules.plaintext {
+            Plaintext::None => "required",
+            Plaintext::Local if has_certificate || policy.is_protected() => {
+                "required, except from this machine"
+            }
+            _ if has_certificate => "optional",
+            _ => "off",
+        };
+        format!("{who}; {tls} is {need}")
+    }
+
     /// Warns once that a broker without users serves everyone beyond loopback.
-    pub(super) fn warn_if_exposed(&self, listening: &[Address]) {
+    pub(super) fn warn_if_exposed(&self, listening: &[(Address, ListenerRules)]) {
         let exposed: Vec<_> = listening
             .iter()
-            .filter_map(Address::socket_addr)
+            .filter(|(_, rules)| !self.require_client_cert || rules.plaintext == Plaintext::Any)
+            .filter_map(|(address, _)| address.socket_addr())
             .filter(|address| !address.ip().to_canonical().is_loopback())
             .map(|address| address.to_string())
             .collect();
-        if !self.require_client_cert && !exposed.is_empty() {
+        if !exposed.is_empty() {
             let addresses = exposed.join(" or ");
             log::warn!(
                 "everyone who reaches {addresses} can read and delete all records; protect the broker with `mini-broker secure`"

@@ -7,6 +7,7 @@ use std::os::unix::net::UnixStream as StdUnixStream;
 use mio::net::UnixStream;
 use mio::{Events, Interest, Poll, Token};
 
+use crate::addr::Address;
 use crate::api::Now;
 use crate::broker::Broker;
 use crate::clock::{Clock, earliest};
@@ -16,6 +17,7 @@ use crate::session::http::HttpSettings;
 use super::bind::Bound;
 use super::control::{self, ControlSocket};
 use super::listener::{LISTENERS_MAX, Listener};
+use super::rules::ListenerRules;
 use super::server::{Limits, Server};
 use super::socket::Socket;
 use super::tls::acceptor::Acceptor;
@@ -152,6 +154,16 @@ impl<F: Fs> EventLoop<F> {
         self
     }
 
+    /// Takes the rules of each listener, by its bound address.
+    pub(crate) fn listener_rules(mut self, rules: &[(Address, ListenerRules)]) -> Self {
+        if let Some(listener) = &mut self.listener {
+            for (address, rules) in rules {
+                listener.set_rules(address, *rules);
+            }
+        }
+        self
+    }
+
     pub(crate) fn max_connections_per_ip(mut self, limit: Option<u32>) -> Self {
         self.server.max_connections_per_ip = limit;
         self
@@ -255,9 +267,9 @@ impl<F: Fs> EventLoop<F> {
         let server = &mut self.server;
         let is_alone = server.connection_count() == 0;
         listener.begin_turn(now.mono, is_alone, || server.broker.let_go_descriptors());
-        while let Some((mut socket, peer)) = listener.accept(now.mono) {
+        while let Some((mut socket, peer, rules)) = listener.accept(now.mono) {
             match socket.register(self.poll.registry(), Token(server.next_slot())) {
-                Ok(()) => _ = server.connect(socket, peer, now),
+                Ok(()) => _ = server.connect(socket, peer, rules, now),
                 Err(error) => log::debug!("peer={peer} polling failed: {error}"),
             }
         }

@@ -3,9 +3,11 @@
 use std::io;
 use std::time::Duration;
 
+use crate::addr::Address;
 use crate::clock::Warnings;
 
 use super::bind::Bound;
+use super::rules::ListenerRules;
 use super::socket::{Peer, Socket};
 
 /// How many listening sockets there may be.
@@ -40,6 +42,7 @@ pub(super) struct Listener {
 #[derive(Debug)]
 struct Door {
     socket: Bound,
+    rules: ListenerRules,
     /// Whether somebody may be waiting to be let in.
     is_ready: bool,
 }
@@ -48,6 +51,7 @@ impl Listener {
     pub(super) fn new(sockets: Vec<Bound>, descriptors_max: u64) -> Self {
         let door = |socket| Door {
             socket,
+            rules: ListenerRules::default(),
             is_ready: true,
         };
         Self {
@@ -57,6 +61,15 @@ impl Listener {
             allowance: 0,
             paused_until: None,
             warnings: Warnings::default(),
+        }
+    }
+
+    /// Sets the rules of the socket with this address, and of its loopback alias.
+    pub(super) fn set_rules(&mut self, address: &Address, rules: ListenerRules) {
+        for door in &mut self.doors {
+            if door.socket.address() == *address {
+                door.rules = rules;
+            }
         }
     }
 
@@ -115,7 +128,7 @@ impl Listener {
     }
 
     /// Accepts a connection; `None` if none is waiting, or accepting pauses.
-    pub(super) fn accept(&mut self, now: Duration) -> Option<(Socket, Peer)> {
+    pub(super) fn accept(&mut self, now: Duration) -> Option<(Socket, Peer, ListenerRules)> {
         while self.allowance > 0
             && let Some(door) = next_ready(&mut self.doors, &mut self.next)
         {
@@ -124,7 +137,7 @@ impl Listener {
                 Ok((socket, peer)) => {
                     self.paused_until = None;
                     socket.set_options();
-                    return Some((socket, peer));
+                    return Some((socket, peer, door.rules));
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     self.paused_until = None;

@@ -13,6 +13,7 @@ mod event_loop;
 mod listener;
 mod memory;
 mod refused;
+pub(crate) mod rules;
 pub(crate) mod server;
 pub(crate) mod socket;
 mod stall;

@@ -22,6 +22,10 @@ impl<F: Fs> Session<F> {
         self.identity.is_control = true;
     }
 
+    pub(crate) fn set_login_required(&mut self, is_required: bool) {
+        self.identity.is_login_required = is_required;
+    }
+
     pub(crate) fn set_needs_tls(&mut self, needs_tls: NeedsTls) {
         self.identity.needs_tls = needs_tls;
     }

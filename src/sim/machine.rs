@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
+use crate::net::rules::ListenerRules;
 use crate::net::server::Server;
 use crate::net::socket::Peer;
 use crate::net::{Limits, READ_BUDGET};
@@ -171,7 +172,7 @@ impl Machine {
                     sim: sim.clone(),
                     pipe: Rc::clone(&pipe),
                 };
-                let slot = server.connect(end, peer, now);
+                let slot = server.connect(end, peer, ListenerRules::default(), now);
                 pipe.borrow_mut().slot = Some(slot);
                 is_due = true;
             }

@@ -147,7 +147,7 @@ impl<'a, F: Fs> Caller<'a, F> {
     /// Whether the caller has a permission. For omitting parts of a response; use [`Self::check`] to refuse.
     #[inline]
     pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        if self.lacks_tls() {
+        if self.is_refused_by_listener() {
             return false;
         }
         let policy = &self.broker.security.policy;
@@ -276,7 +276,9 @@ impl<'a, F: Fs> Caller<'a, F> {
     /// Whether listings show every resource of a type.
     pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
         let (policy, identity) = (&self.broker.security.policy, self.identity());
-        !policy.is_protected() || policy.describes_all(&identity.principal, identity.address, kind)
+        !self.is_refused_by_listener()
+            && (!policy.is_protected()
+                || policy.describes_all(&identity.principal, identity.address, kind))
     }
 
     /// The broker, for facts that name no topic, group or transaction.

@@ -40,6 +40,8 @@ pub(crate) struct Identity {
     /// Whether it came through the control socket, as root or as the broker's own user.
     pub(crate) is_control: bool,
     pub(crate) needs_tls: NeedsTls,
+    /// Whether it came through a SASL listener, where the ACLs of `ANONYMOUS` do not apply.
+    pub(crate) is_login_required: bool,
     /// Why no client certificate logged it in, for the log.
     pub(super) certificate_problem: Option<Cow<'static, str>>,
 }
@@ -60,6 +62,7 @@ impl Identity {
             initial: Principal::Anonymous,
             is_control: false,
             needs_tls: NeedsTls::No,
+            is_login_required: false,
             certificate_problem: None,
         }
     }

@@ -31,6 +31,18 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
+    /// Whether the connection lacks the TLS or the login that its listener requires, whatever the ACLs allow.
+    #[inline]
+    pub(super) fn is_refused_by_listener(&self) -> bool {
+        let lacks_login = || match self.identity().principal {
+            Principal::Anonymous => true,
+            // `secure --off` has removed the user.
+            Principal::User { .. } => !self.is_protected(),
+            Principal::Owner | Principal::Monitor => false,
+        };
+        self.lacks_tls() || self.identity().is_login_required && lacks_login()
+    }
+
     pub(crate) fn check_tls(&self) -> Result<(), RequestError> {
         if self.lacks_tls() {
             self.check_admitted()
@@ -42,7 +54,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Whether the caller may make requests other than a login.
     #[inline]
     pub(crate) fn is_admitted(&self) -> bool {
-        !self.lacks_tls()
+        !self.is_refused_by_listener()
             && self
                 .general()
                 .security
@@ -61,7 +73,9 @@ impl<F: Fs> Caller<'_, F> {
     #[cold]
     fn login_required(&self, kind: ResourceType) -> RequestError {
         if self.lacks_tls() {
-            self.log_refusal(|| "is refused without TLS; see --plaintext".to_owned());
+            self.log_refusal(|| {
+                "is refused without TLS; see --plaintext and the listener's protocol".to_owned()
+            });
             return RequestError::new(
                 Code::TlsRequired(kind),
                 "this broker requires TLS; connect to the same port with TLS",
@@ -69,6 +83,7 @@ impl<F: Fs> Caller<'_, F> {
         }
         self.log_refusal(|| match &self.identity().certificate_problem {
             Some(problem) => format!("sent a request without a login, and {problem}"),
+            None if self.identity().is_login_required => "sent a request without a login to a SASL listener, which admits only users; `mini-broker users add NAME` adds one".to_owned(),
             None => "sent a request without a login; `mini-broker users add NAME --out DIR` writes settings for a client".to_owned(),
         });
         RequestError::new(

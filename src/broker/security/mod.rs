@@ -89,6 +89,10 @@ impl<F: Fs> Broker<F> {
         self.security.policy.is_protected()
     }
 
+    pub(crate) fn policy(&self) -> &Policy {
+        &self.security.policy
+    }
+
     /// Stores a policy, then puts it in force.
     pub(super) fn set_policy(&mut self, mut policy: Policy, now: Now) -> Result<(), RequestError> {
         self.store.look_at_owner(now)?;

@@ -1,9 +1,10 @@
-//! Kafka's named listeners as `--listen` and `--advertise`. All ports here have the same protection: that of the strictest listener.
+//! Kafka's named listeners as `--listen` and `--advertise`, each with its security protocol.
 
 use std::ffi::OsString;
 use std::net::{SocketAddr, ToSocketAddrs};
 
 use crate::api::quoted;
+use crate::cli::listener_protocol::Protocol;
 use crate::cli::secrets::masked;
 
 use super::plan::{Origin, Plan, Rank};
@@ -30,8 +31,9 @@ pub(super) fn translate(
     let public = found.remove("advertised.listeners");
     let Some((_, origin)) = own.as_ref().or(public.as_ref()) else {
         let origin = Origin::new(Rank::File, "listener.security.protocol.map");
-        let default = ("PLAINTEXT".to_owned(), String::new());
-        return require_protection(&[default], &protocols, &origin, plan);
+        declare("PLAINTEXT", &protocols, &origin, plan)?;
+        allow_plaintext(&origin, plan);
+        return Ok(());
     };
     let advertised = parse(public.as_ref(), &controllers)?;
     let mut listeners = parse(own.as_ref(), &controllers)?;
@@ -43,8 +45,6 @@ pub(super) fn translate(
             "{origin} has no listener for clients; add one, such as PLAINTEXT://:9092, or remove this node: mini-broker is a single node and needs no controller"
         ));
     }
-    let all = [listeners.as_slice(), &advertised].concat();
-    require_protection(&all, &protocols, origin, plan)?;
     // Without a host, clients get the address that they connected to.
     let address_of = |name: &str| {
         advertised
@@ -59,6 +59,22 @@ pub(super) fn translate(
         None => address.clone(),
     };
     plan.set("listen", listeners.iter().map(with_host), origin);
+    for (name, address) in &listeners {
+        let is_advertised =
+            |(other, public): &Listener| other == name && port(public) == port(address);
+        let is_declared = own.is_some() || advertised.iter().any(is_advertised);
+        let protocol = declare(name, &protocols, origin, plan)?;
+        plan.protocols
+            .declared
+            .push(protocol.filter(|_| is_declared));
+    }
+    for (name, _) in &advertised {
+        let is_secure = declare(name, &protocols, origin, plan)?.is_some_and(Protocol::is_secure);
+        if is_secure && listeners.iter().all(|(other, _)| other != name) {
+            protect_all_ports(name, plan);
+        }
+    }
+    allow_plaintext(origin, plan);
     if let Some((_, origin)) = &public {
         let addresses = listeners.iter().filter_map(|(name, _)| address_of(name));
         plan.set("advertise", addresses, origin);
@@ -79,14 +95,21 @@ pub(super) fn drop_orphaned_addresses(plan: &mut Plan) {
 }
 
 /// Adds the addresses of `--listen` to the container's listeners. One that cannot be bound beside a listener takes its place.
-pub(super) fn merge(listeners: &[OsString], mut flags: Vec<OsString>) -> Vec<OsString> {
-    let mut merged = listeners.to_vec();
-    for listener in &mut merged {
+/// Returns all addresses, and the declared protocols of those that stay.
+pub(super) fn merge(
+    plan: &Plan,
+    mut flags: Vec<OsString>,
+) -> (Vec<OsString>, Vec<Option<Protocol>>) {
+    let mut merged = plan.flag("listen").to_vec();
+    let mut protocols = plan.protocols.declared.clone();
+    protocols.resize(merged.len(), None);
+    for (listener, protocol) in merged.iter_mut().zip(&mut protocols) {
         if let Some(index) = flags.iter().position(|flag| overlap(listener, flag)) {
             *listener = flags.remove(index);
+            *protocol = None;
         }
     }
-    [merged, flags].concat()
+    ([merged, flags].concat(), protocols)
 }
 
 /// The system would report such a pair as a port that another process has.
@@ -107,10 +130,13 @@ pub(super) fn check_overlap(listeners: &[OsString]) -> Result<(), String> {
     Ok(())
 }
 
+fn port(address: &str) -> Option<u16> {
+    address.rsplit(':').next()?.parse().ok()
+}
+
 /// Whether only one of two addresses can be bound, whichever IP address of a name is tried.
 fn overlap(first: &OsString, second: &OsString) -> bool {
     let (first, second) = (first.to_string_lossy(), second.to_string_lossy());
-    let port = |address: &str| address.rsplit(':').next()?.parse::<u16>().ok();
     if port(&first).is_none_or(|own| own == 0 || port(&second) != Some(own)) {
         return false;
     }
@@ -143,62 +169,84 @@ fn parse(property: Option<&(String, Origin)>, controllers: &str) -> Result<Vec<L
     Ok(listeners)
 }
 
-fn require_protection(
-    listeners: &[Listener],
+/// Looks up a listener's protocol, and notes what the broker needs for it. `None` if neither the map nor the name states one.
+fn declare(
+    name: &str,
     protocols: &str,
     origin: &Origin,
     plan: &mut Plan,
-) -> Result<(), String> {
-    let mut used = std::collections::BTreeSet::new();
-    for (name, _) in listeners {
-        let mapped = items(protocols)
-            .filter_map(|item| item.split_once(':'))
-            .find(|(key, _)| key.trim() == name);
-        let protocol = mapped.map_or(name.as_str(), |(_, protocol)| protocol.trim());
-        let shown = quoted(protocol.as_bytes());
-        let is_known = matches!(
-            protocol,
-            "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL"
-        );
-        if mapped.is_some() && !is_known {
-            return Err(format!(
-                "listener.security.protocol.map: '{shown}' is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
-            ));
-        }
-        let has_tls = protocol.contains("SSL") || protocol.contains("TLS");
-        let has_login = protocol.contains("SASL");
-        if !is_known {
-            let message = format!(
-                "{origin}: listener {shown} has no security protocol; add {shown}:PLAINTEXT or {shown}:SASL_SSL to listener.security.protocol.map"
-            );
-            // The released image started without a map.
-            if origin.rank != Rank::KafkaVariable || !protocols.is_empty() {
-                return Err(message);
-            }
-            if !plan.warnings.contains(&message) {
-                plan.warnings.push(message);
-            }
-        }
-        used.insert((has_tls, has_login));
-        let cause = format!("{origin} ({shown})");
-        if has_tls {
-            plan.needs_tls = Some(cause.clone());
-        }
-        if has_login {
-            plan.needs_users = Some(cause);
-        }
-    }
-    if used.len() > 1 {
-        plan.warnings.push(format!(
-            "{origin} mixes security protocols; all ports get the strictest"
+) -> Result<Option<Protocol>, String> {
+    let mapped = items(protocols)
+        .filter_map(|item| item.split_once(':'))
+        .find(|(key, _)| key.trim() == name);
+    let text = mapped.map_or(name, |(_, protocol)| protocol.trim());
+    let shown = quoted(text.as_bytes());
+    let is_known = matches!(text, "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL");
+    if mapped.is_some() && !is_known {
+        return Err(format!(
+            "listener.security.protocol.map: '{shown}' is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
         ));
     }
-    if plan.needs_users.is_some() && plan.needs_tls.is_none() {
-        // Only a default: an explicit value from any source wins.
-        let origin = Origin::new(Rank::Image, &origin.label);
-        plan.set("plaintext", ["any"], &origin);
+    if !is_known {
+        let message = format!(
+            "{origin}: listener {shown} has no security protocol; add {shown}:PLAINTEXT or {shown}:SASL_SSL to listener.security.protocol.map"
+        );
+        // The released image started without a map.
+        if origin.rank != Rank::KafkaVariable || !protocols.is_empty() {
+            return Err(message);
+        }
+        if !plan.warnings.contains(&message) {
+            plan.warnings.push(message);
+        }
     }
-    Ok(())
+    let protocol = Protocol {
+        has_tls: text.contains("SSL") || text.contains("TLS"),
+        has_sasl: text.contains("SASL"),
+    };
+    let cause = format!("{origin} ({shown})");
+    if protocol.has_tls {
+        plan.needs_tls = Some(cause.clone());
+    }
+    if protocol.has_sasl {
+        plan.needs_users = Some(cause);
+    }
+    plan.protocols.strictest = plan.protocols.strictest.strictest(protocol);
+    Ok(is_known.then_some(protocol))
+}
+
+/// For a secure listener that is only advertised: its clients may arrive at any port.
+fn protect_all_ports(name: &str, plan: &mut Plan) {
+    plan.protocols.declared.clear();
+    plan.warnings.push(format!(
+        "the advertised listener {} has no port of its own, so all ports get the strictest protocol; add it to `listeners`",
+        quoted(name.as_bytes())
+    ));
+}
+
+/// Lets the listeners without TLS accept plaintext from anywhere, unless all are `PLAINTEXT`: `secure` must still turn TLS on for those.
+fn allow_plaintext(origin: &Origin, plan: &mut Plan) {
+    if plan.protocols.strictest.is_secure() && !has_only_tls(plan) {
+        // Only a default: an explicit value from any source wins.
+        plan.set(
+            "plaintext",
+            ["any"],
+            &Origin::new(Rank::Image, &origin.label),
+        );
+    }
+}
+
+fn has_only_tls(plan: &Plan) -> bool {
+    // Without the flag, there is the default address.
+    let count = plan.flag("listen").len().max(1);
+    (0..count).all(|index| plan.protocols.of(index).has_tls)
+}
+
+/// Warns of a `--plaintext any` that applies to no listener.
+pub(super) fn plaintext_warning(plan: &Plan) -> Option<String> {
+    let is_given = plan.flag("plaintext") == ["any"] && plan.rank("plaintext") > Some(Rank::Image);
+    (is_given && has_only_tls(plan)).then(|| {
+        "--plaintext any is ignored because all listeners are SSL or SASL_SSL; declare one as PLAINTEXT or SASL_PLAINTEXT".to_owned()
+    })
 }
 
 /// Without `listeners`, Kafka listens on 9092, and its images on each advertised port.
@@ -215,4 +263,26 @@ fn implied(advertised: &[Listener], is_container: bool) -> Vec<Listener> {
         }
     }
     listeners
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_implied_or_replaced_port_gets_the_strictest_protocol() {
+        let list = "PLAINTEXT://a:1,SASL_PLAINTEXT://a:2".to_owned();
+        let value = (list, Origin::new(Rank::KafkaVariable, "variable"));
+        let mut found = Properties::from([("advertised.listeners".to_owned(), value)]);
+        let mut plan = Plan::default();
+        assert_eq!(translate(&mut found, true, &mut plan), Ok(()));
+        assert_eq!(
+            plan.flag("listen"),
+            ["0.0.0.0:1", "0.0.0.0:2", "0.0.0.0:9092"]
+        );
+        let has_sasl = |plan: &Plan| [0, 1, 2].map(|index| plan.protocols.of(index).has_sasl);
+        assert_eq!(has_sasl(&plan), [false, true, true]);
+        (_, plan.protocols.declared) = merge(&plan, vec!["127.0.0.1:1".into()]);
+        assert_eq!(has_sasl(&plan), [true; 3]);
+    }
 }

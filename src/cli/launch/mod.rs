@@ -117,6 +117,7 @@ pub(super) fn run(
     let mut plan = launch.plan(plan, matches).map_err(Failure::Usage)?;
     let mut args = parse(&plan)?;
     args.has_default_listen = plan.flag("listen").is_empty();
+    args.protocols = plan.protocols.clone();
     serve::check(&args)?;
     listeners::check_overlap(plan.flag("listen")).map_err(Failure::Failed)?;
     if is_temporary && args.fsync == FsyncPolicy::Never {
@@ -201,9 +202,10 @@ impl Launch {
             let given = matches.get_raw(id).into_iter().flatten();
             let mut values: Vec<_> = given.map(OsString::from).collect();
             let given_count = values.len();
+            let mut protocols = Vec::new();
             // In the container, these flags add to the listeners.
             match name {
-                "listen" if self.container => values = listeners::merge(plan.flag(name), values),
+                "listen" if self.container => (values, protocols) = listeners::merge(&plan, values),
                 "advertise" if self.container => values = [plan.flag(name), &values].concat(),
                 _ => {}
             }
@@ -214,6 +216,7 @@ impl Launch {
                 _ => "flag".to_owned(),
             };
             plan.set_flag(name, values, &Origin::new(Rank::Flag, &label))?;
+            plan.protocols.declared.extend(protocols);
         }
         if let Some(host_and_port) = host_and_port {
             host_and_port.apply(&mut plan);
@@ -225,6 +228,7 @@ impl Launch {
             listeners::drop_orphaned_addresses(&mut plan);
         }
         plan.warnings.extend(advertised::wildcard_warning(&plan));
+        plan.warnings.extend(listeners::plaintext_warning(&plan));
         cluster::check(&found, &mut plan)?;
         kafka::require_protection(&found, has_listeners, &mut plan);
         Ok(plan)

@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::broker::configs::Overrides;
+use crate::cli::listener_protocol::Protocols;
 use crate::config::DATA_DIR;
 use crate::net::PublishedPorts;
 
@@ -61,6 +62,7 @@ pub(super) struct Plan {
     pub(super) flags: BTreeMap<String, (Vec<OsString>, Origin)>,
     /// What `--config` sets, in canonical form.
     pub(super) settings: BTreeMap<&'static str, (String, Origin)>,
+    pub(super) protocols: Protocols,
     /// Empty outside a container.
     pub(super) published_ports: PublishedPorts,
     /// The setting that requires users.
@@ -104,6 +106,10 @@ impl Plan {
             values.extend_from_slice(self.flag(name));
         } else if self.rank(name) > Some(origin.rank) {
             return;
+        }
+        if name == "listen" {
+            // They belong to the addresses that are replaced.
+            self.protocols.declared.clear();
         }
         self.flags.insert(name.to_owned(), (values, origin.clone()));
     }

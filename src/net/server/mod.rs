@@ -38,6 +38,7 @@ use self::logins::LOGIN_TIMEOUT;
 use self::tails::Tails;
 use super::connection::Stage;
 use super::refused::{Limit, Refused};
+use super::rules::ListenerRules;
 use super::socket::Peer;
 use super::table::Table;
 use super::tls::acceptor::Acceptor;
@@ -274,7 +275,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Adds a connection and returns its slot, which is reused after the transport is dropped.
-    pub(crate) fn connect(&mut self, transport: T, peer: Peer, now: Now) -> usize {
+    pub(crate) fn connect(
+        &mut self,
+        transport: T,
+        peer: Peer,
+        rules: ListenerRules,
+        now: Now,
+    ) -> usize {
         let (max_connections, backlog_max) =
             (self.limits.max_connections, self.limits.max_backlog_bytes);
         let reached = if self.table.served() >= max_connections {
@@ -287,7 +294,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         };
         let is_full = reached.is_some();
         let (slot, connection) = self.table.insert(transport, peer, backlog_max);
-        self.tls.admit(connection);
+        self.tls.admit(connection, rules.plaintext);
+        connection
+            .session
+            .set_login_required(rules.is_login_required);
         if let Some(limit) = reached {
             self.refused
                 .add(&mut connection.session, limit, &mut self.broker.gate(now));
@@ -295,7 +305,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let (session, peer) = (&mut connection.session, &connection.peer);
         session.note_admission(&mut self.broker.gate(now));
         let id = session.id();
-        if self.broker.is_protected() {
+        if self.broker.is_protected() || rules.is_login_required {
             self.unauthenticated
                 .push_back((now.mono + LOGIN_TIMEOUT, id));
         }

@@ -11,6 +11,7 @@ use crate::clock::{Warnings, earliest};
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
 use crate::net::memory::Memory;
+use crate::net::rules::Plaintext;
 use crate::net::table::Table;
 use crate::net::transport::Transport;
 use crate::session::Turn;
@@ -28,24 +29,10 @@ pub(super) const STEPS_PER_TURN: usize = 4;
 /// Different causes of failures that are logged in one interval.
 const LOGGED_MAX: usize = 10;
 
-/// Who may omit TLS.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
-pub(crate) enum Plaintext {
-    /// Clients on loopback and Unix sockets; all while there is neither a certificate nor a user
-    Local,
-    /// All clients
-    #[default]
-    Any,
-    /// No client
-    None,
-}
-
 /// The server's TLS settings and its handshakes in progress. The default has no TLS.
 #[derive(Debug, Default)]
 pub(crate) struct Acceptor {
     files: Option<Rc<RefCell<IdentityFiles>>>,
-    plaintext: Plaintext,
     /// Handshake steps in this turn.
     steps: usize,
     /// The nearest first. Entries of finished handshakes stay until they are due.
@@ -57,12 +44,17 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) fn new(files: IdentityFiles, plaintext: Plaintext) -> Self {
+    pub(crate) fn new(files: IdentityFiles) -> Self {
         Self {
             files: Some(Rc::new(RefCell::new(files))),
-            plaintext,
             ..Self::default()
         }
+    }
+
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.files
+            .as_ref()
+            .is_some_and(|files| files.borrow().is_loaded())
     }
 
     pub(crate) fn renewing_with(mut self, renew: Renew) -> Self {
@@ -80,12 +72,16 @@ impl Acceptor {
     }
 
     /// Prepares a new connection.
-    pub(in crate::net) fn admit(&self, connection: &mut Connection<impl Fs, impl Transport>) {
+    pub(in crate::net) fn admit(
+        &self,
+        connection: &mut Connection<impl Fs, impl Transport>,
+        plaintext: Plaintext,
+    ) {
         let Some(files) = &self.files else {
             return;
         };
         connection.stream.offer_tls(Rc::clone(files));
-        let needs_tls = match self.plaintext {
+        let needs_tls = match plaintext {
             Plaintext::Any => NeedsTls::No,
             Plaintext::Local if connection.peer.ip().is_none_or(|ip| ip.is_loopback()) => {
                 NeedsTls::No

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustls::{ClientConfig, ClientConnection};
 use tempfile::TempDir;
 
-use super::acceptor::{Acceptor, HANDSHAKE_TIMEOUT, Plaintext, STEPS_PER_TURN};
+use super::acceptor::{Acceptor, HANDSHAKE_TIMEOUT, STEPS_PER_TURN};
 use super::identity::IdentityFiles;
 use crate::api::{ConnectionId, Now};
 use crate::auth::{Change, Principal};
@@ -18,6 +18,7 @@ use crate::broker::{Broker, Identity, Settings};
 use crate::clock::ManualClock;
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
+use crate::net::rules::{ListenerRules, Plaintext};
 use crate::net::server::{Limits, Server};
 use crate::net::socket::Peer;
 use crate::net::transport::{Readiness, Transport};
@@ -79,6 +80,7 @@ struct Client {
 struct World {
     server: Server<FaultFs<MemFs>, Wire>,
     dir: TempDir,
+    rules: ListenerRules,
     now: Now,
 }
 
@@ -105,10 +107,14 @@ impl World {
             max_descriptors: 1024,
         };
         let mut server = Server::new(broker, Box::new(clock), limits);
-        server.tls = Acceptor::new(files, plaintext);
+        server.tls = Acceptor::new(files);
         Self {
             server,
             dir,
+            rules: ListenerRules {
+                plaintext,
+                is_login_required: false,
+            },
             now: Now::default(),
         }
     }
@@ -127,9 +133,12 @@ impl World {
             ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
         tls.set_buffer_limit(None);
         let wire = Wire::default();
-        let slot = self
-            .server
-            .connect(wire.clone(), Peer::Tcp(peer.parse().unwrap()), self.now);
+        let slot = self.server.connect(
+            wire.clone(),
+            Peer::Tcp(peer.parse().unwrap()),
+            self.rules,
+            self.now,
+        );
         Client {
             wire,
             slot,
@@ -362,7 +371,7 @@ fn forbidden_plaintext_gets_only_ping_and_health() {
 fn the_first_user_ends_remote_plaintext_on_open_connections() {
     let mut world = World::new(Plaintext::Local);
     let files = IdentityFiles::open(world.dir.path(), None, None).unwrap();
-    world.server.tls = Acceptor::new(files, Plaintext::Local);
+    world.server.tls = Acceptor::new(files);
     let client = world.connect("10.0.0.1:1");
     assert_eq!(world.plain(&client, "PUT t x\n"), "OK 0 0\n");
     assert_eq!(world.plain(&client, "TAIL t\n"), "OK 1\n");

@@ -158,7 +158,7 @@ pub(super) fn authenticate<F: Fs>(
     let identity = caller.identity_mut();
     identity.principal = identity.initial.clone();
     let lacks_tls = caller.lacks_tls();
-    if !caller.is_protected() && !lacks_tls {
+    if !caller.is_protected() && caller.is_admitted() {
         return Poll::Ready(Ok(()));
     }
     match path {

@@ -1,6 +1,7 @@
 //! TLS with the real program: certificates from openssl, reloads, and our own clients.
 
 mod issuers;
+mod listeners;
 mod secure;
 
 use std::fs;

@@ -12,6 +12,7 @@ use crate::broker::{Broker, Settings};
 use crate::clock::{Clock, ManualClock};
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
+use crate::net::rules::ListenerRules;
 use crate::net::socket::{Peer, Socket};
 use crate::protocol::line::Limits;
 
@@ -106,7 +107,12 @@ fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
     let slots = froms.map(|from| {
         let (ours, _) = StdUnixStream::pair().unwrap();
         let socket = Socket::Unix(mio::net::UnixStream::from_std(ours));
-        let slot = server.connect(socket, Peer::Unix(Path::new("/s").into()), clock.now());
+        let slot = server.connect(
+            socket,
+            Peer::Unix(Path::new("/s").into()),
+            ListenerRules::default(),
+            clock.now(),
+        );
         let mut turn = Turn {
             gate: server.broker.gate(clock.now()),
             clock: &clock,

@@ -36,6 +36,7 @@ use crate::clock::ManualClock;
 use crate::format::{batch::BatchBuilder, compression::Codec};
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
+use crate::net::rules::ListenerRules;
 use crate::outbox::Sink;
 use crate::protocol::wire::Call;
 use crate::protocol::wire::client::{ApiRequest, encode_request, split_frame};
@@ -166,7 +167,12 @@ impl<F: Fs> Rig<F> {
     fn connect(&mut self, input: impl AsRef<[u8]>) -> Client {
         let mut client = Client::default();
         let peer = Peer::Tcp(([127, 0, 0, 1], 1).into());
-        client.slot = self.server.connect(client.clone(), peer, self.server.now());
+        client.slot = self.server.connect(
+            client.clone(),
+            peer,
+            ListenerRules::default(),
+            self.server.now(),
+        );
         self.send(&client, input);
         client
     }

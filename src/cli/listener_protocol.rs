@@ -1,0 +1,39 @@
+//! The security protocol that Kafka's settings declare for a listener.
+
+/// `PLAINTEXT`, which is the default, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Protocol {
+    pub(super) has_tls: bool,
+    pub(super) has_sasl: bool,
+}
+
+impl Protocol {
+    /// The protocol that requires all that either of the two does.
+    pub(super) fn strictest(self, other: Self) -> Self {
+        Self {
+            has_tls: self.has_tls || other.has_tls,
+            has_sasl: self.has_sasl || other.has_sasl,
+        }
+    }
+
+    pub(super) fn is_secure(self) -> bool {
+        self.has_tls || self.has_sasl
+    }
+}
+
+/// The protocols of the addresses of `--listen`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Protocols {
+    /// In the order of the addresses; `None` or missing for one that was not declared with a protocol.
+    pub(super) declared: Vec<Option<Protocol>>,
+    /// For all other addresses.
+    pub(super) strictest: Protocol,
+}
+
+impl Protocols {
+    /// The protocol of the address at this position.
+    pub(super) fn of(&self, index: usize) -> Protocol {
+        let declared = self.declared.get(index).copied().flatten();
+        declared.unwrap_or(self.strictest)
+    }
+}

@@ -1,0 +1,22 @@
+//! What a listener requires of its clients.
+
+/// Who may omit TLS.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+pub(crate) enum Plaintext {
+    /// Clients on loopback and Unix sockets; all while there is neither a certificate nor a user
+    Local,
+    /// All clients
+    #[default]
+    Any,
+    /// No client
+    None,
+}
+
+/// The rules of one listener. The default leaves everything to users and ACLs.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ListenerRules {
+    pub(crate) plaintext: Plaintext,
+    /// Whether clients without a login are refused, even if ACLs allow `ANONYMOUS`.
+    pub(crate) is_login_required: bool,
+}
