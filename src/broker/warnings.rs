@@ -26,6 +26,7 @@ impl<F: Fs> Broker<F> {
     /// Evaluates every kind of warning. The page asks every two seconds, so each must be cheap.
     pub(super) fn warnings(&self, now: Now) -> Vec<Warning> {
         vec![
+            ("directory_mode", self.directory_mode_warning()),
             ("disk_space", self.store.disk_space_warning()),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("retention_total", self.store.total_limit_warning()),

@@ -303,6 +303,9 @@ fn serve(args: &Args, container: &Container, command: &[OsString]) -> Result<Exi
     for topic in &args.create_topic {
         topic.create(&mut broker, clock.now())?;
     }
+    if let Some(warning) = broker.directory_mode_warning() {
+        log::warn!("{warning}");
+    }
     limits::report(args.max_partitions);
     let addresses: Vec<Address> = listeners.iter().map(Bound::address).collect();
     add_loopback_aliases(args, &mut listeners);

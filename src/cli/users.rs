@@ -12,6 +12,7 @@ use super::acls::topic_pattern;
 use super::failure::{Failure, failed};
 use super::online::{Cell, Rows};
 use super::secure::client_files::{ClientFiles, endpoint_of};
+use super::secure::directory::close_to_others;
 use super::security::{Location, new_password, new_user};
 
 const PASSWORD_BYTES_MAX: u16 = 1024;
@@ -147,7 +148,13 @@ impl Account {
         let mut store = self.location.open()?;
         let files = self.client_files()?;
         let warning = store.warning_if_new();
+        let data_dir = self.location.data_dir.as_deref();
+        let unprotected =
+            data_dir.filter(|_| !store.policy().is_ok_and(|policy| policy.is_protected()));
         store.apply(&changes)?;
+        if let Some(directory) = unprotected {
+            close_to_others(directory);
+        }
         if !self.password_stdin {
             io::Write::write_all(&mut super::stdio::stdout(), format!("{password}\n").as_bytes()).map_err(|error| failed(format!("the password was set but cannot be printed: {error}; set another with `mini-broker users password`")))?;
         }

@@ -183,6 +183,10 @@ impl Fs for DiskFs {
         sys::cache_piece_bytes_max()
     }
 
+    fn is_open_to_others(&self, directory: &Path) -> bool {
+        fs::metadata(directory).is_ok_and(|metadata| metadata.mode() & 0o001 != 0)
+    }
+
     fn total_bytes(&self, path: &Path) -> Option<u64> {
         sys::total_bytes(path)
     }

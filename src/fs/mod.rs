@@ -367,6 +367,12 @@ pub trait Fs: Clone + Debug + 'static {
         None
     }
 
+    /// Whether a directory's mode lets users enter it who are neither its owner nor in its group.
+    #[doc(hidden)]
+    fn is_open_to_others(&self, _directory: &Path) -> bool {
+        false
+    }
+
     /// How many files and sockets the process may have open at once.
     fn open_files_max(&self) -> u64 {
         u64::MAX

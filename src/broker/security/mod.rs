@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, Now, RequestError};
-use crate::auth::Policy;
 use crate::auth::quota::Meters;
+use crate::auth::{Policy, shell_command};
 use crate::broker::deadlines::Deadlines;
 use crate::clock::earliest;
 use crate::fs::Fs;
@@ -91,6 +91,19 @@ impl<F: Fs> Broker<F> {
 
     pub(crate) fn policy(&self) -> &Policy {
         &self.security.policy
+    }
+
+    /// Warns if local users can bypass the logins by reading the files.
+    pub(crate) fn directory_mode_warning(&self) -> Option<String> {
+        let directory = &self.settings().data_dir;
+        if !self.is_protected() || !self.store.fs.is_open_to_others(directory) {
+            return None;
+        }
+        let path = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
+        Some(format!(
+            "the data directory is open to other users of this machine, who may read the records without a login; check that the broker's user owns it, and run `{}`",
+            shell_command("chmod o-rwx", path.as_os_str().as_encoded_bytes())
+        ))
     }
 
     /// Stores a policy, then puts it in force.

@@ -2,6 +2,7 @@
 
 pub(super) mod certificates;
 pub(super) mod client_files;
+pub(super) mod directory;
 mod folder;
 
 use std::io::{self, Write};
@@ -69,6 +70,7 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
         Folder::create(&args.out).map_err(failed)?;
     }
     write_tls_files(args).map_err(failed)?;
+    directory::close_to_others(dir);
     if has_users {
         report(
             "Kept the users and their passwords. For new client files, run `mini-broker users password NAME --out DIR`.",

@@ -363,3 +363,45 @@ fn a_peer_without_scram_does_not_get_the_password_in_plaintext() {
         assert!(!peer.join().unwrap().contains("hunter2"));
     }
 }
+
+#[test]
+fn securing_closes_the_directory_to_others_and_an_open_one_gets_a_warning() {
+    for command in ["secure", "users add root --admin"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, data) = (dir.path(), dir.path().join("data"));
+        succeeds(
+            dir,
+            &format!("mkdir -m 775 data; mb {command} --data-dir data"),
+        );
+        assert_eq!(data.metadata().unwrap().permissions().mode() & 0o777, 0o770);
+
+        succeeds(
+            dir,
+            "chmod 755 data; mb acls allow ANONYMOUS describe --cluster --data-dir data",
+        );
+        let server = Server::start(&data, &[]);
+        let is_warned = || {
+            server
+                .client()
+                .list("WARNINGS")
+                .1
+                .concat()
+                .contains("directory_mode")
+        };
+        assert!(is_warned());
+        assert!(server.log().contains("`chmod o-rwx "), "{}", server.log());
+        succeeds(dir, "mb secure --data-dir data");
+        assert!(!is_warned());
+    }
+}
+
+#[test]
+fn a_shared_directory_keeps_its_mode() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = succeeds(
+        dir.path(),
+        "mkdir -m 1777 data; mb secure --data-dir data; ls -ld data",
+    );
+    assert!(output.contains("it is shared between users"), "{output}");
+    assert!(output.contains("drwxrwxrwt"), "{output}");
+}
