@@ -39,8 +39,8 @@ impl Policy {
         let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
         // Clients look a resource up before they use it, so a refused `describe` does not show what they need.
         let purposes = match (operation, resource) {
-            // No topic and no ACL can have such a name.
-            (_, Resource::Topic(name)) if !name.iter().all(is_legal) => Vec::new(),
+            // Only a schema subject can have such a name.
+            (_, Resource::Topic(name)) if !name.iter().all(is_legal) => vec![exactly],
             (Describe, Resource::Topic(_)) => vec![monitor, produce, consume],
             (Describe, Resource::Group(_)) => vec![monitor, consume],
             (Describe, Resource::TransactionalId(_)) => vec![monitor, (produce.0, &[Write])],
@@ -139,7 +139,7 @@ fn rule_words(acl: &Acl) -> String {
 fn literal_words(name: &[u8]) -> String {
     match name {
         b"*" => format!(" {PLACEHOLDER}"),
-        [.., b'*'] => flag_value(name) + " --literal",
+        _ if name.contains(&b'*') || name.contains(&b',') => flag_value(name) + " --literal",
         _ => flag_value(name),
     }
 }

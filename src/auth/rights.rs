@@ -3,7 +3,7 @@
 use std::fmt;
 
 pub(crate) use crate::api::SCHEMAS_TOPIC;
-use crate::api::{ResourceType, quoted};
+use crate::api::{ResourceType, escaped, quoted};
 
 /// The name of the cluster resource in Kafka's ACLs.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
@@ -16,6 +16,9 @@ pub(crate) const GENERATED_ID_PREFIX: &str = "__txn-";
 
 /// The topics that hold the state of all users' groups and transactions.
 pub(crate) const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+
+/// Messages show names up to this length whole, so that they can be copied into an ACL. That includes every topic.
+const SHOWN_BYTES_MAX: usize = 255;
 
 /// An enum with a name in text and a code in Kafka's protocol.
 pub(crate) trait Named: Copy + PartialEq + 'static {
@@ -190,6 +193,9 @@ impl fmt::Display for Resource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cluster => f.write_str("cluster"),
+            _ if self.name().len() <= SHOWN_BYTES_MAX => {
+                write!(f, "{} {}", self.kind().name(), escaped(self.name()))
+            }
             _ => write!(f, "{} {}", self.kind().name(), quoted(self.name())),
         }
     }

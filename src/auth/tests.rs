@@ -305,7 +305,10 @@ fn advice_quotes_names_and_subjects_for_a_shell() {
             .advice(peer, Read, Group(b"-g"), true)
             .ends_with("--group=-g`")
     );
-    assert_eq!(policy.advice(peer, Read, Topic(b"(any)"), true), "");
+    assert_eq!(
+        policy.advice(peer, Write, Topic(b"a/b.proto"), false),
+        "; to allow it: `mini-broker acls allow app write --topic a/b.proto`"
+    );
     for (group, expected) in [
         ("team#1", "'team#1'"),
         ("grüppe $x", "'grüppe $x'"),

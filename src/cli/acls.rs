@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::process::ExitCode;
 
+use clap::builder::NonEmptyStringValueParser;
+
 use crate::api::quoted;
 use crate::auth::{
     ANONYMOUS, Acl, Change, Named, Operation, Peer, Permission, Policy, Resource, SCHEMAS_TOPIC,
@@ -60,7 +62,7 @@ struct Rule {
     operations: Vec<Operation>,
     #[command(flatten)]
     target: Target,
-    /// Take a final * as part of the name, as Kafka's tools do by default
+    /// Take each * and comma as part of the name, as Kafka's tools do by default
     #[arg(long)]
     literal: bool,
     /// Only for clients at this IP address
@@ -73,8 +75,8 @@ struct Rule {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 struct Target {
-    /// A topic; a final * makes a prefix
-    #[arg(long, value_name = "NAME", value_parser = topic_pattern)]
+    /// A topic, or a schema subject that belongs to no topic; a final * makes a prefix
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     topic: Option<String>,
     /// A consumer group; a final * makes a prefix
     #[arg(long, value_name = "NAME")]
@@ -108,12 +110,23 @@ fn common_name(subject: &str) -> Option<String> {
     }
 }
 
-pub(super) fn topic_pattern(text: &str) -> Result<String, String> {
+/// Schema subjects have the ACLs of topics, and may have any name. So this refuses only what looks like a list or a pattern.
+pub(super) fn check_topic(text: &str) -> Result<(), Failure> {
+    let shown = quoted(text.as_bytes());
     let example = text
         .strip_suffix('*')
         .map_or_else(|| text.to_owned(), |prefix| format!("{prefix}x"));
-    online::topic(&example).map_err(|reason| format!("{reason}; only a final * makes a prefix"))?;
-    Ok(text.to_owned())
+    if example.is_empty() || example.contains(['*', ',']) {
+        return Err(Failure::Usage(format!(
+            "'{shown}' is not one topic, and only a final * makes a prefix; for a schema subject with exactly this name, use `mini-broker acls` with --literal"
+        )));
+    }
+    if online::topic(&example).is_err() {
+        say(&format!(
+            "mini-broker: no topic can be named '{shown}', so this applies only to schema subjects"
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -167,6 +180,9 @@ impl Rule {
     }
 
     fn add(&self, permission: Permission) -> Result<(), Failure> {
+        if let Some(name) = self.target.topic.as_ref().filter(|_| !self.literal) {
+            check_topic(name)?;
+        }
         let changes: Vec<_> = self
             .operations
             .iter()

@@ -8,7 +8,7 @@ use crate::auth::Operation::{self, Create, DescribeConfigs, Write};
 use crate::auth::Resource::{Cluster, Group, Topic, TransactionalId};
 use crate::auth::{Acl, Change, Permission};
 
-use super::acls::topic_pattern;
+use super::acls::check_topic;
 use super::failure::{Failure, failed};
 use super::online::{Cell, Rows};
 use super::secure::client_files::{ClientFiles, endpoint_of};
@@ -84,10 +84,10 @@ struct Grants {
     #[arg(long)]
     monitor: bool,
     /// Allow consuming this topic; a final * makes a prefix; repeat for more
-    #[arg(long, value_name = "TOPIC", value_parser = topic_pattern)]
+    #[arg(long, value_name = "TOPIC")]
     read: Vec<String>,
     /// Allow creating this topic and producing to it; a final * makes a prefix; repeat for more
-    #[arg(long, value_name = "TOPIC", value_parser = topic_pattern)]
+    #[arg(long, value_name = "TOPIC")]
     write: Vec<String>,
     /// Allow consuming in this group; a final * makes a prefix; repeat for more; default with --read: the user's name
     #[arg(long, value_name = "GROUP")]
@@ -106,6 +106,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 return Err(failed(
                     "the name of a user cannot have a colon or outer spaces; give a password with --password-stdin",
                 ));
+            }
+            for topic in grants.read.iter().chain(&grants.write) {
+                check_topic(topic)?;
             }
             account.update(|password| {
                 let mut changes = new_user(name, grants.admin, password)?;

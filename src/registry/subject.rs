@@ -1,6 +1,6 @@
 //! Names of subjects: `S` in the default context, and `:.name:S` in another. Without `S`, it stands for the context itself.
 
-use crate::auth::Resource;
+use crate::auth::{HIDDEN_TOPIC, Resource};
 
 pub(crate) const DEFAULT_CONTEXT: &str = ".";
 
@@ -40,11 +40,12 @@ pub(super) fn share_ids(a: &str, b: &str) -> bool {
 /// What a subject's permissions are those of.
 pub(super) fn resource(subject: &str) -> Resource<'_> {
     let (_, name) = split(subject);
-    if name.is_empty() {
-        return Resource::Cluster;
-    }
     let topic = name.strip_suffix("-key").or(name.strip_suffix("-value"));
-    Resource::Topic(topic.unwrap_or(name).as_bytes())
+    match topic.filter(|topic| !topic.is_empty()).unwrap_or(name) {
+        // No ACL of a topic can have these names.
+        "" | HIDDEN_TOPIC => Resource::Cluster,
+        topic => Resource::Topic(topic.as_bytes()),
+    }
 }
 
 #[cfg(test)]

@@ -567,3 +567,45 @@ fn a_check_knows_that_delete_on_the_cluster_deletes_any_topic() {
     run(dir, "acls check ann delete --group g", 1);
     run(dir, "acls check ann alter --topic t", 1);
 }
+
+#[test]
+fn the_permission_that_a_refused_subject_needs_can_be_granted() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    run(dir, "users add root --admin", 0);
+    run(dir, "acls allow ANONYMOUS write --topic orders", 0);
+    let server = Server::start(dir, &["--schema-writes"]);
+    let register = |subject: &str| {
+        let body = r#"{"schema":"\"int\""}"#;
+        let mut client = server.client();
+        client.send(format!(
+            "POST /subjects/{subject}/versions HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        ));
+        client.rest()
+    };
+    for (subject, flag) in [
+        ("common%2Fmoney.proto", ""),
+        ("urn:caf%C3%A9-value", ""),
+        ("-value", ""),
+        ("(hidden)", ""),
+        (&"x".repeat(255), ""),
+        ("a,b*c", " --literal"),
+    ] {
+        let refusal = register(subject);
+        let (_, needed) = refusal.split_once("needs write on ").expect(&refusal);
+        let resource = needed.split(';').next().unwrap().replace(' ', "=");
+        run(
+            dir,
+            &format!("acls allow ANONYMOUS write --{resource}{flag}"),
+            0,
+        );
+        let response = register(subject);
+        assert!(response.contains(" 200 "), "{subject}: {response}");
+        run(dir, &format!("acls remove ANONYMOUS write --{resource}"), 0);
+    }
+    assert!(run(dir, "users add ann --write common/*", 0).contains("only to schema subjects"));
+    for line in ["acls deny ann all --topic a,b", "users add bob --read *.eu"] {
+        assert!(run(dir, line, 2).contains("--literal"));
+    }
+}
