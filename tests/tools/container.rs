@@ -311,3 +311,25 @@ fn the_pages_url_has_the_address_that_is_advertised_to_the_host() {
         assert!(log.contains(&format!(" http://{expected}/\n")), "{log}");
     }
 }
+
+#[test]
+fn no_variable_of_a_schema_registry_is_ignored_silently() {
+    for (name, advice) in [
+        ("SCHEMA_COMPATIBILITY_LEVEL", "PUT /config"),
+        ("HOST_NAME", "--http-host"),
+        ("KAFKASTORE_TOPIC", "_schemas"),
+        ("AUTHENTICATION_METHOD", "mini-broker secure"),
+        ("SSL_KEY_PASSWORD", "mini-broker secure"),
+        ("MODE_MUTABILITY", "reads no variables"),
+    ] {
+        let warning = format!("SCHEMA_REGISTRY_{name} is ignored");
+        let text = check(
+            &format!("SCHEMA_REGISTRY_{name}=hunter2"),
+            0,
+            &[&warning, advice],
+        );
+        assert!(!text.contains("hunter2"), "{text}");
+    }
+    let of_kubernetes = "SCHEMA_REGISTRY_SERVICE_PORT=8081 SCHEMA_REGISTRY_PORT_8081_TCP_PROTO=tcp";
+    assert!(!check(of_kubernetes, 0, &[]).contains("SCHEMA_REGISTRY"));
+}

@@ -41,12 +41,20 @@ const IGNORED: &[(&[&str], &str)] = &[
     (&["LOG_DIRS"], "DATA_DIR sets the data directory"),
     (&["LOG_LEVEL", "LOG4J_*", "BITNAMI_DEBUG"], "RUST_LOG sets the log level"),
     (&["ENABLE_SSL", "SSL_EXTRA_HOSTS", "KAFKA_USER", "KAFKA_PASSWORD"], "`mini-broker secure` turns on TLS and logins"),
-    (&["REGISTRY_PORT", "SCHEMA_REGISTRY_LISTENERS"], "the schema registry is on every port of the broker, and --listen adds one"),
+    (&["REGISTRY_PORT", "SCHEMA_REGISTRY_LISTENERS", "SCHEMA_REGISTRY_PORT"], "the schema registry is on every port of the broker, and --listen adds one"),
+    (&["SCHEMA_REGISTRY_*COMPATIBILITY*"], "the level is BACKWARD until you store another, as with PUT /config and the body {\"compatibility\":\"FULL\"}"),
+    (&["SCHEMA_REGISTRY_HOST_NAME", "SCHEMA_REGISTRY_ADVERTISED_HOSTNAME"], "--http-host adds a host name for the schema registry"),
+    (&["SCHEMA_REGISTRY_KAFKA*"], "the schema registry keeps its schemas in the topic _schemas of this broker"),
+    (&["SCHEMA_REGISTRY_*AUTH*", "SCHEMA_REGISTRY_*SSL*"], "the schema registry has the broker's TLS and logins, which `mini-broker secure` turns on"),
+    (&["SCHEMA_REGISTRY_*", "KARAPACE_*", "APICURIO_*"], "the built-in schema registry reads no variables; --schema-writes lets clients register schemas and change /config"),
     (&["CONNECT_PORT", "CONNECTORS", "REST_PORT"], "this image has neither Kafka Connect nor a REST proxy"),
     (&["NODE_ROLE", "CONTROLLER_PORT", "RACK_COMMAND", "ZK_CHROOT", "ZK_PORT", "ZOOKEEPER_HOST", "ZOOKEEPER_IP", "ZOOKEEPER_PORT"],
         "mini-broker is a single node, without controllers or ZooKeeper"),
     (&["HEAP_OPTS", "JMX*", "EXTRA_ARGS"], "there is no JVM, and metrics are at /metrics"),
 ];
+
+/// What Kubernetes and Docker's links derive from the name of a service, besides values that begin with `tcp://`.
+const OF_SERVICES: &[&str] = &["*_SERVICE_HOST", "*_SERVICE_PORT*", "*_PORT_*_TCP_*"];
 
 /// Adds the variables that have a meaning here to `found`. Returns warnings about the others.
 pub(super) fn translate(found: &mut Properties) -> Vec<String> {
@@ -55,8 +63,7 @@ pub(super) fn translate(found: &mut Properties) -> Vec<String> {
         let (variable, value) = (variable.to_string_lossy(), value.to_string_lossy());
         // In a compose file's list of variables, quotes become part of the value.
         let value = value.trim().trim_matches(['"', '\'']);
-        // Kubernetes and Docker's links derive such variables from the name of a service.
-        if value.is_empty() || value.starts_with("tcp://") {
+        if value.is_empty() || value.starts_with("tcp://") || matches(&variable, OF_SERVICES) {
             continue;
         }
         let origin = Origin::new(Rank::KafkaFile, &variable);
