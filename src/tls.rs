@@ -43,6 +43,12 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
+/// The first bytes of the formats JKS and JCEKS, which openssl cannot read.
+const JAVA_KEYSTORE_MAGICS: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
+
+/// Works for truststores too.
+pub(crate) const CONVERT_KEYSTORE: &str = "convert JKS with `keytool -importkeystore -srckeystore STORE.jks -destkeystore store.p12 -deststoretype PKCS12`, and PKCS12 with `openssl pkcs12 -nodes -in store.p12 -out store.pem`";
+
 /// PEM text, and the file or setting that errors name.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Pem {
@@ -71,6 +77,14 @@ impl Pem {
             ));
         }
         let bytes = std::fs::read(path).map_err(unreadable)?;
+        if JAVA_KEYSTORE_MAGICS
+            .iter()
+            .any(|magic| bytes.starts_with(magic))
+        {
+            return Err(format!(
+                "{origin} is a Java keystore, not a PEM file; {CONVERT_KEYSTORE}"
+            ));
+        }
         let text = String::from_utf8_lossy(&bytes)
             .trim_start_matches('\u{feff}')
             .to_owned();

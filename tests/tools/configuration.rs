@@ -556,3 +556,17 @@ fn security_between_brokers_or_a_jaas_file_prevents_an_open_start() {
         check((file.as_bytes(), "", flags), code, &[expected]);
     }
 }
+
+#[test]
+fn the_refusal_of_a_java_keystore_says_how_to_convert_it() {
+    let expected = ["keytool -importkeystore"];
+    check((b"ssl.keystore.location=a.jks", "", ""), 2, &expected);
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("a"), b"\xfe\xed\xfe\xed\0\0\0\x02").unwrap();
+    check_in(
+        directory.path(),
+        (b"", "", "--tls-cert a --tls-key a"),
+        1,
+        &expected,
+    );
+}

@@ -6,6 +6,7 @@ use clap::ArgAction;
 
 use crate::broker::configs::broker_names;
 use crate::cli::new_topics;
+use crate::tls::CONVERT_KEYSTORE;
 
 use super::plan::{Origin, Plan, Rank, is_true};
 use super::properties::{Properties, items, matches, variable};
@@ -50,6 +51,9 @@ const TRANSLATED: &[&str] = &[
     "advertised.listeners",
     "listener.security.protocol.map",
 ];
+
+/// Settings that name a Java keystore, in Kafka and in the confluentinc and bitnami images.
+const KEYSTORES: &[&str] = &["*store.location", "*store.filename", "tls.type"];
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
@@ -139,9 +143,13 @@ pub(super) fn translate(found: &Properties, plan: &mut Plan) -> Result<(), Strin
                 plan.warnings.push(line);
             }
         } else if let Some(advice) = advice {
-            errors.push(format!(
-                "{origin} is not supported, and must not be ignored; remove it: {advice}"
-            ));
+            let line =
+                format!("{origin} is not supported, and must not be ignored; remove it: {advice}");
+            errors.push(if matches(name, KEYSTORES) {
+                format!("{line}; {CONVERT_KEYSTORE}")
+            } else {
+                line
+            });
         } else if is_secure_protocol(value) {
             errors.push(format!(
                 "{origin}: unknown setting whose value asks for TLS or logins; name the protocol in `listeners`, or remove it"
