@@ -193,6 +193,18 @@ fn the_quorum_status_names_the_broker_as_its_leader() {
 }
 
 #[test]
+fn cub_with_zookeeper_waits_for_the_broker_of_the_environment() {
+    let broker = Broker::start();
+    let output = Command::new(BINARY)
+        .arg0("cub")
+        .args(["kafka-ready", "-z", "unused", "1", "60"])
+        .env("MINI_BROKER_CONNECT", broker.addr())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn cub_sr_ready_succeeds_only_with_a_registry() {
     let cub = |address: &str, seconds: u32| {
         let (host, port) = address.rsplit_once(':').unwrap();

@@ -27,9 +27,12 @@ pub(super) enum Cub {
         #[arg(
             short,
             long = "bootstrap_broker_list",
-            required_unless_present = "config"
+            required_unless_present_any = ["config", "zookeeper"]
         )]
         bootstrap: Option<String>,
+        /// Use the broker of `MINI_BROKER_CONNECT`, or else the one on this machine; the value is ignored
+        #[arg(short, long = "zookeeper_connect", conflicts_with = "bootstrap")]
+        zookeeper: Option<String>,
         /// Properties for TLS and SASL
         #[arg(short, long)]
         config: Option<PathBuf>,
@@ -52,11 +55,12 @@ impl Cub {
                 expected_brokers,
                 timeout,
                 bootstrap,
+                zookeeper,
                 config,
             } => {
                 let target = Target {
                     bootstrap_server: bootstrap,
-                    zookeeper: None,
+                    zookeeper,
                     command_config: config,
                 };
                 wait_for_brokers(&target, expected_brokers, timeout)

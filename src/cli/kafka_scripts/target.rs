@@ -45,7 +45,7 @@ impl Target {
         if self.zookeeper.is_some() {
             let address = online::variable(online::CONNECT_VARIABLE).unwrap_or(LISTEN.to_owned());
             log::warn!(
-                "there is no ZooKeeper, so this uses the broker at {address}; --bootstrap-server names another"
+                "there is no ZooKeeper, so this uses the broker at {address}; MINI_BROKER_CONNECT=HOST:PORT names another"
             );
             return Some(address);
         }
