@@ -14,6 +14,7 @@ pub mod dump;
 mod failure;
 pub mod groups;
 pub mod import;
+mod init;
 mod kafka_scripts;
 mod launch;
 mod limits;
@@ -153,6 +154,11 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
     let matches = matches.subcommand().map_or(&matches, |(_, own)| own);
     let suggest = |failure| suggestions::with_similar_name(failure, matches);
     match cli.command {
+        None | Some(Command::Serve(_)) if std::process::id() == 1 => init::run().map_err(|error| {
+            Failure::Failed(format!(
+                "process 1 cannot run the broker: {error}; start the container with --init"
+            ))
+        }),
         None => launch::run(&cli.serve, matches, &[]),
         Some(Command::Serve(args)) => launch::run(&args, matches, &[]),
         Some(Command::Run(args)) => {

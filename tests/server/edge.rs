@@ -70,7 +70,7 @@ fn a_log_that_nobody_reads_holds_nobody_up() {
 }
 
 /// Starts a command as process 1 of a namespace; `None` where the system allows none.
-fn start_as_first(args: &[&str]) -> Option<(Child, u32)> {
+fn start_as_first(program: &str, args: &[&str]) -> Option<(Child, u32)> {
     // A shell lets what it starts in the background ignore SIGINT.
     const NAMESPACE: [&str; 7] = [
         "--default-signal=INT,TERM,HUP",
@@ -89,7 +89,7 @@ fn start_as_first(args: &[&str]) -> Option<(Child, u32)> {
     #[expect(clippy::zombie_processes, reason = "the caller waits for it")]
     let parent = Command::new("env")
         .args(NAMESPACE)
-        .arg(BINARY)
+        .arg(program)
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -115,7 +115,7 @@ fn the_first_process_of_a_container_ends_on_a_signal() {
     let address = server.address.to_string();
     for name in ["INT", "TERM"] {
         let command = ["consume", "t", "--follow", "--connect", &address];
-        let Some((mut parent, child)) = start_as_first(&command) else {
+        let Some((mut parent, child)) = start_as_first(BINARY, &command) else {
             return;
         };
         let mut line = String::new();
@@ -139,7 +139,7 @@ fn the_first_process_of_a_container_can_be_stopped_while_it_starts() {
     assert!(made.unwrap().success());
     let data = data.to_str().unwrap();
     let command = ["--listen", "127.0.0.1:0", "--data-dir", data];
-    let Some((mut parent, child)) = start_as_first(&command) else {
+    let Some((mut parent, child)) = start_as_first(BINARY, &command) else {
         return;
     };
     let until = Instant::now() + PATIENCE;
@@ -150,6 +150,41 @@ fn the_first_process_of_a_container_can_be_stopped_while_it_starts() {
             .args(["-s", "TERM", &child.to_string()])
             .stderr(Stdio::null())
             .status();
+    }
+}
+
+#[test]
+fn the_first_process_of_a_container_reaps_orphans_and_has_the_brokers_exit_code() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = r#"(sleep 600 &); exec "$0" --listen 127.0.0.1:0 --data-dir "$1""#;
+    let args = ["-c", script, BINARY, dir.path().to_str().unwrap()];
+    for is_killed in [false, true] {
+        let Some((mut parent, first)) = start_as_first("sh", &args) else {
+            return;
+        };
+        let mut stdout = BufReader::new(parent.stdout.take().unwrap());
+        stdout.read_line(&mut String::new()).unwrap();
+        let children = || -> Vec<u32> {
+            let list =
+                std::fs::read_to_string(format!("/proc/{first}/task/{first}/children")).unwrap();
+            list.split_whitespace()
+                .map(|pid| pid.parse().unwrap())
+                .collect()
+        };
+        let orphan = children()[0];
+        signal(orphan, "KILL");
+        let until = Instant::now() + PATIENCE;
+        while children().contains(&orphan) && Instant::now() < until {
+            thread::yield_now();
+        }
+        let left = children();
+        if is_killed {
+            signal(left[0], "KILL");
+        } else {
+            signal(first, "TERM");
+        }
+        assert_eq!(wait(&mut parent), Some(if is_killed { 137 } else { 0 }));
+        assert!(!left.contains(&orphan), "the orphan stays a zombie");
     }
 }
 
