@@ -222,7 +222,7 @@ impl InForce<'_> {
     }
 
     /// The value of a setting that [`Config`] lacks.
-    pub(super) fn number(&self, name: &str) -> i64 {
+    pub(crate) fn number(&self, name: &str) -> i64 {
         self.number_of(TABLE.iter().find(|entry| entry.name == name))
     }
 

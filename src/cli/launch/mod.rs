@@ -7,6 +7,7 @@ mod cluster;
 pub(super) mod container;
 mod kafka;
 mod listeners;
+mod memory;
 mod mounted;
 mod other_images;
 mod placeholders;
@@ -115,6 +116,7 @@ pub(super) fn run(
         temporary.apply(&mut plan);
     }
     let mut plan = launch.plan(plan, matches).map_err(Failure::Usage)?;
+    memory::fit_defaults(&mut plan).map_err(Failure::Failed)?;
     let mut args = parse(&plan)?;
     args.has_default_listen = plan.flag("listen").is_empty();
     args.protocols = plan.protocols.clone();
