@@ -51,7 +51,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "protocol", "record", "registry", "schema", "sys", "timestamp", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
-    ("mirror", &["addr", "auth", "client", "format", "protocol", "record"]),
+    ("mirror", &["addr", "api", "auth", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
     ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "schema", "storage", "sys", "testing", "text", "tls"]),
 ];

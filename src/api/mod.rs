@@ -69,6 +69,9 @@ pub(crate) use transactions::{
 /// The state of a schema registry, ours or an external one. To clients it is an ordinary topic.
 pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
 
+/// Begins the name of the topic in which a mirror keeps its state.
+pub(crate) const MIRROR_STATE_PREFIX: &str = "_mirror.";
+
 /// The time, as the event loop read it once for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Now {

@@ -37,6 +37,7 @@ mod restore;
 mod security;
 mod slow_disk;
 mod start;
+mod state_topics;
 mod stats;
 mod store;
 mod time;

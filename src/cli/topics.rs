@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use crate::api::{ErrorCode, OffsetSpec, counted};
+use crate::api::{ErrorCode, OffsetSpec, SCHEMAS_TOPIC, counted};
 use crate::client::ConfigSource;
 
 use super::online::{self, Connect, Listing, borrowed, ignore_if};
@@ -156,7 +156,8 @@ fn alter(args: &Alter) -> Result<(), Failure> {
     admin.alter(topic, &borrowed(config))?;
     let compacts =
         |(name, value): &(String, String)| name == "cleanup.policy" && value.contains("compact");
-    if config.iter().any(compacts) {
+    // For the registry, going back to deletion would be harmful advice.
+    if config.iter().any(compacts) && topic != SCHEMAS_TOPIC {
         log::warn!(
             "the next compaction of {topic} deletes all but the last record of each key, and records without a key; 'mini-broker topics alter {topic} --config cleanup.policy=delete' keeps them"
         );

@@ -51,7 +51,7 @@ use state::State;
 use topics::TopicPlan;
 
 /// With the mirror's name, this is the journal's topic on the target and the group on the source.
-const STATE_PREFIX: &str = "_mirror.";
+const STATE_PREFIX: &str = crate::api::MIRROR_STATE_PREFIX;
 /// Without `follow`, a longer outage is a failure.
 const OUTAGE_MAX: Duration = Duration::from_mins(1);
 /// Shorter outages, such as the leader election of a new topic, are not reported.

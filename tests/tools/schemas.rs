@@ -284,3 +284,38 @@ fn the_broker_decodes_within_limits_and_only_with_visible_schemas() {
     // Each has 49,152 nulls, or 240 KiB.
     assert_eq!(count(&[&[0x80, 0x80, 6, 0][..]; 9]), 5);
 }
+
+#[test]
+fn the_steps_in_the_warning_repair_a_schemas_topic_with_several_partitions() {
+    let (dir, server) = start(&["--schema-writes"]);
+    transcript(
+        &server,
+        r#"mb topics create _schemas --partitions 3 =>
+        printf %s '{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}|{"id":7,"schema":"\"int\""}' | mb produce _schemas/2 -K '|' =>
+        mb schemas list =>"#,
+    );
+    let warning = server
+        .client()
+        .list("WARNINGS")
+        .1
+        .into_iter()
+        .find(|line| line.starts_with("schema_topic"))
+        .unwrap();
+    let commands = warning.split('`').skip(1).step_by(2);
+    let steps: Vec<_> = commands
+        .map(|command| command.replace("mini-broker", "mb") + " =>\n")
+        .collect();
+    transcript(&server, &steps[..2].concat());
+    server.stop();
+    let server = Server::start(&dir.path().join("data"), &[]);
+    transcript(&server, &steps[2]);
+    server.stop();
+    let server = Server::start(&dir.path().join("data"), &["--schema-writes"]);
+    transcript(&server, &steps[3..].concat());
+    transcript(
+        &server,
+        "mb schemas list => s 1 7 AVRO
+        mb schemas register t-value order.avsc => 8
+        mb shell WARNINGS | grep schema_topic => exit 1",
+    );
+}

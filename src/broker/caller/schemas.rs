@@ -7,6 +7,7 @@ use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
 use crate::broker::errors;
 use crate::broker::partition::Partition;
 use crate::broker::read::reader::Reader;
+use crate::broker::state_topics::{STATE_CONFIGS, is_always_compacted};
 use crate::fs::Fs;
 use crate::fs::task::Task;
 use crate::record::{Isolation, PlainRecord};
@@ -18,13 +19,6 @@ const TARGET: Target<'static> = Target {
     topic: SCHEMAS_TOPIC.as_bytes(),
     partition: Some(0),
 };
-
-/// A record holds a schema of 1 MiB as an escaped string.
-const CONFIGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("max.message.bytes", "4194304"),
-    ("record.version", "3"),
-];
 
 /// How much one read takes.
 const READ_BYTES: u64 = 128 * 1024;
@@ -108,15 +102,13 @@ impl<F: Fs> Caller<'_, F> {
             broker.store.look_at_owner(now)?;
             broker
                 .coordinator()
-                .create_topic(None, TARGET.topic, Some(1), &CONFIGS, now)?;
+                .create_topic(None, TARGET.topic, Some(1), &STATE_CONFIGS, now)?;
             return Ok(None);
         };
         let (_, topic) = self.general().store.find_topic(TARGET.topic)?;
-        // An inherited policy would change with the broker's default.
-        let is_policy = |(name, value): (&str, String)| (name, &*value) == CONFIGS[0];
-        if !topic.overrides.iter().any(is_policy) || topic.partition_count() != 1 {
+        if !is_always_compacted(topic) || topic.partition_count() != 1 {
             return unavailable(
-                "_schemas needs one partition and its own cleanup.policy=compact; alter the topic, or delete it if it is empty",
+                "_schemas needs one partition and its own cleanup.policy=compact; `mini-broker status` names the steps",
             );
         }
         if log.log_end_offset() != offset {

@@ -4,6 +4,7 @@ use crate::api::{ConnectionId, Now, Payload, RequestError, Response, Target};
 use crate::broker::configs::Overrides;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::registry::{TopicId, check_own_name};
+use crate::broker::state_topics::{STATE_CONFIGS, is_state_topic};
 use crate::broker::write::append::ensure_spare;
 use crate::broker::{Outcome, errors};
 use crate::fs::Fs;
@@ -19,7 +20,13 @@ impl<F: Fs> Coordinator<'_, F> {
         configs: &[(&str, &str)],
         now: Now,
     ) -> Result<(), RequestError> {
-        self.create_topic(None, name, None, configs, now).map(drop)
+        let (partitions, configs) = if is_state_topic(name) {
+            (Some(1), STATE_CONFIGS.as_slice())
+        } else {
+            (None, configs)
+        };
+        self.create_topic(None, name, partitions, configs, now)
+            .map(drop)
     }
 
     /// CREATE.
@@ -62,8 +69,7 @@ impl<F: Fs> Coordinator<'_, F> {
             Some(id) => id,
             None if self.store.in_force(None).creates_topics() => {
                 self.store.check_automatic_creation(target, payload, now)?;
-                let partitions = self.store.in_force(None).partitions();
-                let overrides = Overrides::default();
+                let (partitions, overrides) = self.store.automatic_topic(target.topic)?;
                 self.store
                     .prepare_creation(name, partitions, &overrides, now)?;
                 self.forget_durably(name, now)?;

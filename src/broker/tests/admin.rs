@@ -292,3 +292,27 @@ fn validating_a_change_of_the_schemas_topic_gives_the_refusal_of_the_change() {
     let refusal = check("delete").unwrap_err();
     assert!(refusal.message.contains("another cleanup.policy"));
 }
+
+#[test]
+fn a_state_topic_that_is_created_by_its_use_has_one_compacted_partition() {
+    for (topic, partitions, policy) in [
+        ("_schemas", 1, "compact"),
+        ("_mirror.default", 1, "compact"),
+        ("_schemas2", 3, "delete"),
+    ] {
+        for is_append in [true, false] {
+            let mut rig = Rig::new(FsyncPolicy::Never);
+            rig.broker.store.defaults =
+                crate::broker::configs::Overrides::of_broker([("num.partitions", "3")]).unwrap();
+            if is_append {
+                rig.put_keyed(topic, "key", Some("value"));
+            } else {
+                let now = rig.now();
+                rig.broker.create_aside(topic.as_bytes(), &[], now).unwrap();
+            }
+            assert_eq!(rig.offsets(topic).len(), partitions, "{topic}");
+            assert_eq!(config(&mut rig, topic, "cleanup.policy").0, policy);
+            assert_eq!(rig.broker.store.schemas_topic_warning(), None);
+        }
+    }
+}

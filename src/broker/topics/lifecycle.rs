@@ -174,7 +174,7 @@ impl<F: Fs> Store<F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<(), RequestError> {
-        let partitions = self.in_force(None).partitions();
+        let (partitions, overrides) = self.automatic_topic(name.as_bytes())?;
         if let Some(number) = partition.filter(|&number| number >= partitions) {
             return Err(RequestError::new(
                 ErrorCode::UnknownPartition,
@@ -183,7 +183,7 @@ impl<F: Fs> Store<F> {
                 ),
             ).with_advice(format!("; CREATE {name} partitions=<n> makes more")));
         }
-        let config = self.in_force(None).log_config();
+        let config = self.in_force(Some(&overrides)).log_config();
         let number = partition.unwrap_or(0);
         let check = |record: &Record<'_>| match config.check_record(record, now.wall_ms) {
             Ok(_) => Ok(()),

@@ -1,0 +1,61 @@
+//! Topics that hold the state of a schema registry or a mirror. Unlike the internal topics, any client can create them, by using their name.
+//! Their readers need a single partition in which nothing expires.
+
+use crate::api::{MIRROR_STATE_PREFIX, RequestError, SCHEMAS_TOPIC, counted};
+use crate::broker::configs::Overrides;
+use crate::broker::registry::Topic;
+use crate::broker::store::Store;
+use crate::fs::Fs;
+
+const COMPACTED: (&str, &str) = ("cleanup.policy", "compact");
+
+/// A record holds a schema of 1 MiB as an escaped string.
+pub(super) const STATE_CONFIGS: [(&str, &str); 3] = [
+    COMPACTED,
+    ("max.message.bytes", "4194304"),
+    ("record.version", "3"),
+];
+
+pub(super) fn is_state_topic(name: &[u8]) -> bool {
+    name == SCHEMAS_TOPIC.as_bytes() || name.starts_with(MIRROR_STATE_PREFIX.as_bytes())
+}
+
+/// An inherited policy does not count, because it changes with the broker's default.
+pub(super) fn is_always_compacted(topic: &Topic) -> bool {
+    topic
+        .overrides
+        .iter()
+        .any(|(name, value)| (name, &*value) == COMPACTED)
+}
+
+impl<F: Fs> Store<F> {
+    /// The partition count and settings of a topic that an append creates.
+    pub(super) fn automatic_topic(&self, name: &[u8]) -> Result<(u32, Overrides), RequestError> {
+        if is_state_topic(name) {
+            return Ok((1, Overrides::of_topic(STATE_CONFIGS)?));
+        }
+        Ok((self.partitions_of_new_topic(), Overrides::default()))
+    }
+
+    pub(super) fn schemas_topic_warning(&self) -> Option<String> {
+        let topic = self.topics.named(SCHEMAS_TOPIC.as_bytes())?;
+        let policy = (!is_always_compacted(topic)).then(|| {
+            "_schemas lacks its own cleanup.policy=compact, so retention can delete schemas. \
+             Run `mini-broker topics alter _schemas --config cleanup.policy=compact`, and copy any deleted schemas again".to_owned()
+        });
+        let partitions = (topic.partition_count() > 1).then(|| {
+            format!(
+                "_schemas has {}, but the registry reads only the first. \
+                 Stop the clients that register schemas, and run `mini-broker consume _schemas --json >schemas.jsonl`. \
+                 Restart the broker without --schema-writes and --http-writes, and run `mini-broker topics delete _schemas`. \
+                 Restart it as usual, and run `mini-broker topics create _schemas --partitions 1 --config cleanup.policy=compact --config max.message.bytes=4MiB`. \
+                 Then copy the schemas from their source again, which keeps their order, or else run `mini-broker produce _schemas/0 --json <schemas.jsonl`",
+                counted(topic.partition_count(), "partition")
+            )
+        });
+        policy
+            .into_iter()
+            .chain(partitions)
+            .reduce(|first, second| format!("{first}. {second}"))
+    }
+}
