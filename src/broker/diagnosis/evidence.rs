@@ -7,10 +7,12 @@ use std::time::Duration;
 use super::facts::{Facts, Partition, distance};
 use super::members::{Exit, Members};
 use super::positions::Positions;
+use super::waits::{Advance, Wait};
 use super::{is_within, push_bounded};
 use crate::api::share::JobCounts;
 use crate::api::{ConnectionId, GroupKind, PartitionKey};
 use crate::auth::{Operation, Principal};
+use crate::ordered::SharedSort;
 
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long records may wait for a consumer that is known to commit often.
@@ -64,17 +66,6 @@ pub(super) struct Denial {
     pub(super) topic: Option<Box<[u8]>>,
 }
 
-/// A position that has lag and has not moved.
-#[derive(Debug, Clone, Copy)]
-struct Wait {
-    position: i64,
-    since: Duration,
-    /// The group need not read below this offset: it began there, or only markers and aborted records precede it.
-    start: Option<i64>,
-    /// Whether a record was found after the position.
-    is_confirmed: bool,
-}
-
 /// The sums of all positions and of all lags.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
@@ -120,6 +111,7 @@ pub(super) struct Evidence {
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
     waits: HashMap<PartitionKey, Wait>,
+    advances: HashMap<PartitionKey, Advance>,
     /// The longest recent wait that ended with progress, and when it did.
     longest_wait: (Duration, Duration),
     last_progress: Option<Duration>,
@@ -248,6 +240,25 @@ impl Evidence {
         wait.map_or(Duration::ZERO, |wait| now.saturating_sub(wait.since))
     }
 
+    /// It includes a commit that no sample has seen yet.
+    pub(super) fn advance(&self, partition: &Partition<'_>, now: Duration) -> Option<Advance> {
+        let previous = self.advances.get(&partition.key).copied();
+        let wait = self.waits.get(&partition.key);
+        wait.and_then(|wait| Advance::after(wait, partition, previous, now))
+            .or(previous)
+    }
+
+    /// Keeps the latest [`WAITS_MAX`] advances.
+    fn note_advances(&mut self, facts: &Facts<'_>, now: Duration) {
+        let mut advances: Vec<_> = facts
+            .partitions
+            .iter()
+            .filter_map(|it| Some((it.key, self.advance(it, now)?)))
+            .collect();
+        advances.order_by_key(|(_, advance)| advance.at);
+        self.advances = advances.into_iter().rev().take(WAITS_MAX).collect();
+    }
+
     pub(super) fn reading_for(&self, now: Duration) -> Duration {
         now.saturating_sub(self.reading_since.unwrap_or(now))
     }
@@ -299,6 +310,7 @@ impl Evidence {
                 let wait = Wait {
                     position: partition.next,
                     since: waiting.map_or(now, |wait| wait.since),
+                    end: waiting.map_or(partition.end, |wait| wait.end),
                     start: self.start(partition),
                     is_confirmed: waiting.is_some_and(|wait| wait.is_confirmed),
                 };
@@ -306,6 +318,7 @@ impl Evidence {
             }
             room += usize::from(ended.is_some());
         }
+        self.note_advances(facts, now);
         self.waits = waits;
         if !facts.partitions.is_empty() && self.are_runs_orderly(facts) {
             self.members.churn.0 = 0;

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backlog;
 mod causes;
 mod evidence;
 mod facts;
@@ -15,6 +16,7 @@ mod notes;
 mod observe;
 mod positions;
 mod report;
+mod waits;
 
 #[cfg(test)]
 #[expect(

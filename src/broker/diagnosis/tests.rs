@@ -647,3 +647,72 @@ fn a_queue_is_judged_by_its_jobs() {
         group.facts.jobs.accepted += 9;
     });
 }
+
+#[test]
+fn a_member_that_works_off_one_partition_at_a_time_is_catching_up() {
+    for (partitions, records, interval) in [(3, 4000, 1), (3, 4000, 5), (3, 4000, 15), (60, 200, 5)]
+    {
+        let mut group = Group::new(GroupKind::Classic, partitions);
+        group.produce(records);
+        let all = group.run(400, |group| {
+            if group.second.is_multiple_of(interval) {
+                let current = group
+                    .facts
+                    .partitions
+                    .iter()
+                    .position(|it| it.next < it.end);
+                group.commit(current.unwrap(), 25 * interval.cast_signed());
+            }
+        });
+        for (second, found) in all.iter().enumerate().skip(30) {
+            assert!(
+                found.cause == Cause::CatchingUp && found.time_to_go.is_some(),
+                "{partitions}, {interval}, after {second} s: {found:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_member_whose_backlog_grows_is_falling_behind_although_some_partitions_stand_still() {
+    let mut group = Group::new(GroupKind::Classic, 3);
+    group.produce(10_000);
+    group.is_named(Cause::FallingBehind, |group| {
+        group.produce(10);
+        group.commit(0, 25);
+    });
+}
+
+#[test]
+fn the_backlog_of_one_member_does_not_explain_the_stall_of_another() {
+    let mut group = Group::new(GroupKind::Classic, 3);
+    for (partition, owner) in group.facts.partitions.iter_mut().zip([0, 1, 0]) {
+        partition.owner = Some(owner);
+    }
+    group.produce(10_000);
+    let found = group.is_named(Cause::NotCommitting, |group| group.commit(0, 25));
+    assert_eq!(found.place, Some(("t".to_owned(), 1, 0)));
+}
+
+#[test]
+fn a_stall_is_named_once_the_other_partitions_of_its_member_are_near_their_ends() {
+    let mut group = Group::new(GroupKind::Classic, 2);
+    group.produce(2400);
+    let step = |group: &mut Group| {
+        group.commit(0, 25);
+        group.produce(1);
+    };
+    assert_eq!(group.stays_healthy(100, step).cause, Cause::CatchingUp);
+    let found = group.is_named(Cause::NotCommitting, step);
+    assert_eq!(found.place, Some(("t".to_owned(), 1, 0)));
+}
+
+#[test]
+fn a_hang_in_a_backlog_is_placed_in_the_partition_that_moved_last() {
+    let mut group = Group::new(GroupKind::Classic, 3);
+    group.produce(10_000);
+    group.stays_healthy(10, |group| group.commit(0, 25));
+    group.stays_healthy(100, |group| group.commit(1, 25));
+    let found = group.is_named(Cause::NotCommitting, |_| {});
+    assert_eq!(found.place, Some(("t".to_owned(), 1, 2500)));
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Case, Cause, Diagnosis, LATE, healthy, problem, remark, waiting};
 use crate::api::counted;
 use crate::api::share::ShareProgress;
+use crate::broker::diagnosis::backlog::BusyMembers;
 use crate::broker::diagnosis::evidence::PATIENCE;
 use crate::broker::diagnosis::facts::{Partition, distance};
 use crate::broker::diagnosis::{is_within, span};
@@ -60,7 +61,12 @@ impl<'a> Case<'a> {
             .filter(|it| self.evidence.unread(it) > 0)
             .max_by_key(|it| {
                 let began = it.position.began.map_or(it.earliest, |start| start.offset);
+                let in_backlog = self
+                    .evidence
+                    .advance(it, self.now)
+                    .filter(|advance| advance.backlog_end > Some(it.next));
                 (
+                    in_backlog.map(|advance| advance.at),
                     it.committed > Some(began),
                     self.evidence.stall(it, self.now),
                 )
@@ -131,9 +137,12 @@ impl<'a> Case<'a> {
             return None;
         }
         let usual = STALL_MIN.max(self.evidence.usual_wait());
+        let busy = BusyMembers::new(self.facts, self.evidence, usual, self.now);
         let stalled = self.partitions().filter(|&partition| {
             let is_free = |jobs: ShareProgress| jobs.ready > 0 && !self.is_fetching(partition);
-            partition.jobs.is_none_or(is_free) && self.stall(partition) >= usual
+            partition.jobs.is_none_or(is_free)
+                && self.stall(partition) >= usual
+                && !busy.explains(partition, self.stall(partition))
         });
         let partition = self.suspect(stalled.clone())?;
         let offset = self.first_unread(partition);
@@ -155,7 +164,13 @@ impl<'a> Case<'a> {
             Cause::NotFetching
         };
         let mut diagnosis = remark(cause, evidence, self.stall_advice(partition));
-        diagnosis.is_problem = stalled.clone().any(|it| self.is_overdue(it));
+        let patience = self
+            .evidence
+            .patience(self.is_fetching(partition) && !self.is_refetching(partition));
+        let recently_busy = BusyMembers::new(self.facts, self.evidence, patience, self.now);
+        diagnosis.is_problem = stalled
+            .clone()
+            .any(|it| self.is_overdue(it) && !recently_busy.explains(it, self.stall(it)));
         let others = stalled.clone().count() - 1;
         if others > 0 {
             let others = counted(others, "other partition");
