@@ -526,3 +526,41 @@ fn a_restart_shows_the_uncommitted_partitions_and_what_is_fetched_twice() {
         .await;
     });
 }
+
+#[test]
+fn a_jump_over_existing_records_is_reported_until_the_group_goes_back() {
+    for restart_offset in [Some(1), Some(5), None] {
+        scenario(async move |sim, mut admin| {
+            let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+            member.commit(0, 1).await;
+            member.commit(1, 5).await;
+            member.run(&sim, 60, &[1, 5]).await;
+            admin.must("TRIM orders/0 2").await;
+            if let Some(offset) = restart_offset {
+                member.leave(None).await;
+                member = Member::start(&sim, &["orders"], &[offset, 5]).await;
+            } else {
+                fetch(&mut member.connection, &[1, 5]).await;
+            }
+            fetch(&mut member.connection, &[5, 5]).await;
+            member.commit(0, 5).await;
+            for (seconds, cause, is_problem) in
+                [(10, "records_deleted", true), (90, "up_to_date", false)]
+            {
+                member.run(&sim, seconds, &[5, 5]).await;
+                for words in [
+                    "deleted 1 offset of orders/0",
+                    "jumped over 3 existing records",
+                    "mini-broker groups reset --topic=orders/0 --to-earliest g",
+                ] {
+                    expect(&mut admin, cause, is_problem, words).await;
+                }
+            }
+            member.commit(0, 2).await;
+            member.run(&sim, 10, &[2, 5]).await;
+            member.commit(0, 5).await;
+            let facts = expect(&mut admin, "up_to_date", false, "").await;
+            assert!(!facts.to_string().contains("jumped"), "{facts}");
+        });
+    }
+}

@@ -154,6 +154,14 @@ impl<F: Fs> Caller<'_, F> {
             }
         }
         let (reader, now) = (self.reader_as(client_id), self.now());
+        if self
+            .own_state()
+            .store
+            .note_jumps(reader.connection, &changes, now.mono)
+        {
+            // If the consumer's first fetch was out of range, this one is its start.
+            self.observe_fetch(&changes, &options);
+        }
         self.own_state()
             .store
             .start_fetch(reader, changes, options, now)

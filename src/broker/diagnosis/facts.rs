@@ -156,6 +156,15 @@ impl Partition<'_> {
         began.map_or(0, |start| start.preceding())
     }
 
+    /// The offsets that still exist, but that the group jumped over when its own was deleted. 0 once it has gone back.
+    pub(super) fn jumped(&self) -> u64 {
+        let jump = self.position.jump.filter(|jump| {
+            self.committed
+                .is_none_or(|offset| offset < jump.earliest || offset >= jump.to)
+        });
+        jump.map_or(0, |jump| distance(self.earliest, jump.to))
+    }
+
     pub(super) fn place(&self, offset: i64) -> (String, u32, i64) {
         (self.topic.to_owned(), self.number, offset)
     }

@@ -142,6 +142,22 @@ impl<F: Fs> Broker<F> {
         Some(fetch)
     }
 
+    /// Adds the jumps of the group's consumers to its evidence.
+    pub(super) fn collect_jumps(&mut self, evidence: &mut Evidence) {
+        let found = &mut self.store.waiters.fetches.jumps.found;
+        if found.is_empty() {
+            return;
+        }
+        for (&(id, number), position) in &mut evidence.positions.partitions {
+            if let Some((reader, _)) = position.reader
+                && let Some(topic) = self.store.topics.find_uuid(id)
+                && let Some(&key) = topic.partitions.get(number as usize)
+            {
+                position.jump = found.remove(&(reader, key)).or(position.jump);
+            }
+        }
+    }
+
     /// Keeps the positions of these facts, because a fetch session ends with its connection.
     pub(super) fn remember_positions(
         &self,
@@ -175,6 +191,7 @@ impl<F: Fs> Broker<F> {
                 {
                     position.rewind = Some((now, from, to));
                 }
+                position.jump.take_if(|_| partition.jumped() == 0);
                 (position.fetch, position.committed) = (partition.fetch, partition.committed);
             }
         }

@@ -10,6 +10,7 @@ mod causes;
 mod evidence;
 mod facts;
 mod fetches;
+mod jumps;
 mod lookups;
 mod members;
 mod notes;
@@ -263,6 +264,7 @@ impl<F: Fs> Broker<F> {
 
     fn sample(&mut self, group: &[u8], evidence: &mut Evidence, now: Duration) {
         work::charge(work::CALL);
+        self.collect_jumps(evidence);
         let facts = self.facts(group, evidence, &|_| true);
         self.remember_positions(&facts, evidence, now);
         evidence.members.sample(&self.observations.connections, now);

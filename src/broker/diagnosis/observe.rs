@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::causes::{Diagnosis, LATE, diagnose};
 use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
+use super::jumps::{GO_BACK, JumpReport, latest_jump};
 use super::{Viewer, is_within};
 use crate::api::{GroupKind, GroupState, Now, quoted};
 use crate::auth::{Named, Operation, Resource};
@@ -61,6 +62,14 @@ impl<F: Fs> Broker<F> {
             diagnosis.evidence.push(words);
         }
         diagnosis.report = with_report.then(|| self.report(&facts, evidence, viewer, now.mono));
+        if let Some(report) = &mut diagnosis.report
+            && let Some(JumpReport { text, command, .. }) = latest_jump(&facts, now.mono)
+            && !diagnosis.evidence.contains(&text)
+        {
+            report
+                .notes
+                .push(format!("{text} {GO_BACK} mini-broker {command}"));
+        }
         diagnosis
     }
 

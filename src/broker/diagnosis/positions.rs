@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::api::ConnectionId;
 use crate::broker::read::batch_fetch::PartitionFetch as Fetch;
+use crate::broker::read::jumps::Jump;
 use crate::storage::data_dir::TopicUuid;
 
 /// Topics that are remembered for each group.
@@ -40,6 +41,8 @@ pub(super) struct Position {
     pub(super) fetched_before: Option<i64>,
     /// When a sample found that the committed offset had moved back, from where and to where.
     pub(super) rewind: Option<(Duration, i64, i64)>,
+    /// The last jump over existing records, until the group goes back.
+    pub(super) jump: Option<Jump>,
     /// The connection that fetches for the group, and when it was identified.
     pub(super) reader: Option<(ConnectionId, Duration)>,
     pub(super) fetch: Option<Fetch>,
@@ -98,6 +101,19 @@ impl Position {
         }
         if self.began.is_none_or(|began| start.offset < began.offset) || start.committed.is_none() {
             self.began = Some(start);
+        }
+        self.jump.take_if(|jump| start.offset < jump.to);
+        // Some clients check the range themselves, and never fetch the deleted offset.
+        if let Some(from) = start.committed
+            && from < start.earliest
+            && start.earliest < start.offset
+        {
+            self.jump = Some(Jump {
+                at: start.at,
+                from,
+                earliest: start.earliest,
+                to: start.offset,
+            });
         }
         self.fetched_before = fetched;
         let previous = self.last_start.replace(start);

@@ -37,7 +37,7 @@ pub(crate) struct Report {
     members: Vec<MemberRow>,
     departures: Vec<DepartureRow>,
     refusals: Vec<String>,
-    notes: Vec<String>,
+    pub(super) notes: Vec<String>,
 }
 
 #[derive(Debug, Default, Serialize)]

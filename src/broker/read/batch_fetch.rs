@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use slab::Slab;
 
+use super::jumps::Jumps;
 use crate::api::{ConnectionId, FetchPart, FetchSize, PartitionKey};
 use crate::record::Isolation;
 
@@ -155,6 +156,7 @@ pub(in crate::broker) struct Fetches {
     watchers: Vec<Slab<(ConnectionId, usize)>>,
     /// The slots of all fetches in `by_connection`.
     slots: usize,
+    pub(in crate::broker) jumps: Jumps,
 }
 
 impl Fetches {

@@ -297,6 +297,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<PartitionData, RequestError> {
         let log = &mut self.written(key)?.log;
         if let Err(error) = log.check_range(offset) {
+            self.note_refused_offset(reader.connection, key, offset);
             return Err(self.explain_error(key, &error));
         }
         let mut data = PartitionData {

@@ -3,6 +3,7 @@
 pub(super) mod batch_fetch;
 pub(super) mod batches;
 pub(super) mod browse;
+pub(super) mod jumps;
 
 pub(super) mod reader;
 pub(super) mod requests;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::evidence::Evidence;
 use super::facts::{Facts, Partition};
+use super::jumps::{GO_BACK, latest_jump};
 use super::report::Report;
 use super::{is_within, span};
 use crate::api::{counted, quoted};
@@ -136,6 +137,7 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
         Case::offline,
         Case::replay,
         Case::not_authorized,
+        Case::jumped,
         Case::records_deleted,
         Case::jobs_failing,
         Case::rebalance_loop,
@@ -265,6 +267,19 @@ impl<'a> Case<'a> {
     fn not_authorized(&self) -> Option<Diagnosis> {
         let (evidence, advice) = self.facts.refusal.as_ref()?;
         Some(problem(Cause::NotAuthorized, evidence.clone(), advice))
+    }
+
+    /// After a while, it becomes a note.
+    fn jumped(&self) -> Option<Diagnosis> {
+        let jump = latest_jump(self.facts, self.now)?;
+        let last_sign = self.evidence.deleted.map(|(at, _)| at).max(Some(jump.at));
+        (jump.partition.deleted() > 0 || is_within(last_sign, AFTERMATH, self.now)).then(|| {
+            Diagnosis {
+                command: Some(jump.command),
+                ..problem(Cause::RecordsDeleted, jump.text, GO_BACK)
+                    .at(jump.partition, jump.partition.earliest)
+            }
+        })
     }
 
     fn records_deleted(&self) -> Option<Diagnosis> {

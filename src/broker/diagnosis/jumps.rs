@@ -1,0 +1,68 @@
+//! Describes how a group jumped over existing records after its offset was deleted, and how it can go back.
+
+use std::time::Duration;
+
+use super::facts::{Facts, Partition, distance};
+use super::span;
+use crate::api::counted;
+use crate::auth::shell_command;
+
+pub(super) const GO_BACK: &str = "That is what auto.offset.reset=latest does, the default of most clients. To read them, and all later records again, stop the consumers and run:";
+
+/// The latest jump of a group.
+pub(super) struct JumpReport<'a> {
+    pub(super) at: Duration,
+    pub(super) partition: &'a Partition<'a>,
+    pub(super) text: String,
+    /// The arguments of `mini-broker`. They reset no partition without a jump.
+    pub(super) command: String,
+}
+
+pub(super) fn latest_jump<'a>(facts: &'a Facts<'a>, now: Duration) -> Option<JumpReport<'a>> {
+    let all = facts
+        .partitions
+        .iter()
+        .filter(|it| it.jumped() > 0)
+        .filter_map(|it| Some((it, it.position.jump?)));
+    let (partition, latest) = all.clone().max_by_key(|(_, jump)| jump.at)?;
+    let in_topic = |it: &Partition<'_>| it.topic == partition.topic;
+    let is_whole_topic = facts
+        .partitions
+        .iter()
+        .all(|it| !in_topic(it) || it.jumped() > 0);
+    let (mut deleted, mut jumped, mut others) = (0, 0, 0);
+    for (it, jump) in all {
+        if it.key == partition.key || is_whole_topic && in_topic(it) {
+            deleted += distance(jump.from, it.earliest);
+            jumped += it.jumped();
+        } else {
+            others += 1;
+        }
+    }
+    let target = if is_whole_topic && jumped > partition.jumped() {
+        partition.topic.to_owned()
+    } else {
+        partition.to_string()
+    };
+    let rest = match others {
+        0 => String::new(),
+        _ => format!(
+            " It also jumped in {}, so check again after the reset.",
+            counted(others, "other partition")
+        ),
+    };
+    Some(JumpReport {
+        at: latest.at,
+        partition,
+        text: format!(
+            "Retention or a trim deleted {} of {target} that the group had not read. It then jumped over {}, {} ago.{rest}",
+            counted(deleted, "offset"),
+            counted(jumped, "existing record"),
+            span(now.saturating_sub(latest.at))
+        ),
+        command: shell_command(
+            &format!("groups reset --topic={target} --to-earliest"),
+            facts.group,
+        ),
+    })
+}

@@ -1,0 +1,100 @@
+//! Notices where a consumer continues after its offset was deleted. With `auto.offset.reset=latest`, it also skips records that still exist.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use crate::api::{ConnectionId, FetchPart, PartitionKey};
+use crate::broker::store::Store;
+use crate::fs::Fs;
+use crate::storage::Log;
+
+/// The most entries in each map. Further consumers go unnoticed.
+const ENTRIES_MAX: usize = 4096;
+
+/// The entries are dropped this long after the last one was added: the default of `max.poll.interval.ms`.
+const LIFETIME: Duration = Duration::from_mins(5);
+
+/// A consumer wanted the offset `from`, but the log began at `earliest`, and it continued at `to`.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct Jump {
+    pub(in crate::broker) at: Duration,
+    pub(in crate::broker) from: i64,
+    pub(in crate::broker) earliest: i64,
+    pub(in crate::broker) to: i64,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Jumps {
+    /// The deleted offsets that consumers asked for in their last fetch.
+    refused: HashMap<(ConnectionId, PartitionKey), i64>,
+    /// The diagnosis takes those of groups.
+    pub(in crate::broker) found: HashMap<(ConnectionId, PartitionKey), Jump>,
+    expires: Duration,
+}
+
+impl<F: Fs> Store<F> {
+    /// Notes a fetch of an offset that is out of range.
+    #[cold]
+    pub(super) fn note_refused_offset(
+        &mut self,
+        connection: ConnectionId,
+        key: PartitionKey,
+        offset: i64,
+    ) {
+        let is_deleted = self
+            .log(key)
+            .is_some_and(|log| (0..log.log_start_offset()).contains(&offset));
+        let jumps = &mut self.waiters.fetches.jumps;
+        if jumps.expires < self.last_heard {
+            *jumps = Jumps::default();
+        }
+        if is_deleted && jumps.refused.len() < ENTRIES_MAX {
+            jumps.refused.insert((connection, key), offset);
+            jumps.expires = self.last_heard + LIFETIME;
+        }
+    }
+
+    /// Compares the offsets of a fetch with those that the connection was refused. Returns whether it resumes such a partition.
+    #[inline]
+    pub(in crate::broker) fn note_jumps(
+        &mut self,
+        connection: ConnectionId,
+        changes: &[(usize, Option<FetchPart>)],
+        now: Duration,
+    ) -> bool {
+        let jumps = &self.waiters.fetches.jumps;
+        let mut resumes = false;
+        if !jumps.refused.is_empty() && now <= jumps.expires {
+            for part in changes.iter().filter_map(|(_, part)| part.as_ref()) {
+                resumes |= self.note_jump(connection, part, now).is_some();
+            }
+        }
+        resumes
+    }
+
+    #[cold]
+    fn note_jump(
+        &mut self,
+        connection: ConnectionId,
+        part: &FetchPart,
+        now: Duration,
+    ) -> Option<()> {
+        let key = self.partition_key(&part.topic, part.partition)?;
+        let log = self
+            .log(key)
+            .filter(|log| log.check_range(part.offset).is_ok());
+        let earliest = log.map(Log::log_start_offset)?;
+        let jumps = &mut self.waiters.fetches.jumps;
+        let from = jumps.refused.remove(&(connection, key))?;
+        if part.offset > earliest && jumps.found.len() < ENTRIES_MAX {
+            let jump = Jump {
+                at: now,
+                from,
+                earliest,
+                to: part.offset,
+            };
+            jumps.found.insert((connection, key), jump);
+        }
+        Some(())
+    }
+}
