@@ -82,6 +82,7 @@ pub(crate) use refusals::{Refusal, RefusalKind, Subject};
 pub use registry::is_internal;
 pub(crate) use security::store as policy_store;
 pub use start::KEEPS_ALL;
+pub(crate) use topics::preview::Preview;
 #[cfg(feature = "cli")]
 pub(crate) use upkeep::backup::BACKUP_ENDS;
 

@@ -26,6 +26,7 @@ Examples:
   mini-broker topics list
   mini-broker topics create orders --partitions 3 --config retention.ms=-1 --if-not-exists
   mini-broker topics alter orders --partitions 6 --config retention.ms=default
+  mini-broker topics alter orders --config retention.ms=3d --dry-run
   mini-broker topics describe orders --json
   mini-broker topics trim orders --before 2026-01-31
   mini-broker topics delete orders --if-exists";
@@ -95,6 +96,9 @@ struct Alter {
     /// A setting of the topic; the value `default` restores the broker's value; repeat for more
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
     config: Vec<(String, String)>,
+    /// Print how many records the settings would delete, and when; change nothing
+    #[arg(long, requires = "config", conflicts_with = "partitions")]
+    dry_run: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -113,6 +117,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             let created = admin.create(&args.topic, args.partitions, &borrowed(&args.config));
             ignore_if(args.if_not_exists, ErrorCode::TopicExists, created)?;
         }
+        Action::Alter(args) if args.dry_run => preview(args)?,
         Action::Alter(args) => alter(args)?,
         Action::Describe {
             topic,
@@ -133,6 +138,21 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn preview(args: &Alter) -> Result<(), Failure> {
+    let mut admin = args.connect.admin()?;
+    let effects = match admin.preview_alter(&args.topic, &borrowed(&args.config)) {
+        Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => {
+            return Err(Failure::Failed(
+                "the broker is too old for --dry-run; nothing was changed".to_owned(),
+            ));
+        }
+        result => result?,
+    };
+    let mut out = effects.join(&b'\n');
+    out.push(b'\n');
+    online::print_out(&out)
 }
 
 fn alter(args: &Alter) -> Result<(), Failure> {

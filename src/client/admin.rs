@@ -570,6 +570,16 @@ impl Admin {
         ))
     }
 
+    /// What [`Self::alter`] would do, in sentences.
+    pub(crate) fn preview_alter(
+        &mut self,
+        topic: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let line = format!("PREVIEW {}{}", topic_word(topic)?, config_words(configs)?);
+        Ok(self.rows::<2>(line.as_bytes())?.1)
+    }
+
     /// The diagnosis of a group, or those of all groups with a problem, as lines of JSON.
     pub(crate) fn diagnose(&mut self, group: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         let line = group.map_or(b"DIAGNOSE".into(), |name| group_line("DIAGNOSE", name, ""));

@@ -185,3 +185,25 @@ fn a_list_setting_may_have_spaces_or_be_empty() {
         );
     }
 }
+
+#[test]
+fn a_dry_run_of_alter_prints_the_loss_or_the_refusal_and_changes_nothing() {
+    let broker = Broker::start();
+    run_with_input(&broker, &["produce", "t"], b"1\n2\n3\n").good();
+    let describe = || run(&broker, &["topics", "describe", "t"]).good();
+    let dry_run = |config| {
+        run(
+            &broker,
+            &["topics", "alter", "t", "--dry-run", "-c", config],
+        )
+    };
+    let before = describe();
+    let effects = dry_run("retention.bytes=0").good();
+    assert!(effects.contains("it deletes 3 records"), "{effects}");
+    let refused = dry_run("retention.ms=soon");
+    assert!(
+        refused.code == 2 && refused.err.contains("soon is not allowed"),
+        "{refused:?}"
+    );
+    assert_eq!(describe(), before);
+}

@@ -200,7 +200,7 @@ test('a topic is created, written, changed and deleted, and nothing happens with
   await navigate(() => submit('Create a topic', { Name: 'orders', Partitions: '2' }));
   await page.getByRole('heading', { name: 'orders' }).waitFor();
   await submit('Change a setting', { Setting: 'retention.ms', 'New value': '3600000' });
-  await decide('Change', 'and becomes 3600000', 'may then delete records');
+  await decide('Change', 'is now 7 days, and becomes 1 hour', 'deletes no records now');
   await page.getByRole('row', { name: 'retention.ms 3600000 1 h topic' }).waitFor();
   await submit('Add partitions');
   await decide('Add', 'from 2 to 3 partitions');

@@ -7,9 +7,10 @@ use crate::auth::Resource::{Cluster, Topic};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::configs::{InForce, Level, Overrides, Setting};
 use crate::broker::store::Store;
-use crate::broker::{Settings, registry};
+use crate::broker::{Preview, Settings, registry};
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
+use crate::work::Budget;
 
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn cluster_id(&self) -> String {
@@ -134,6 +135,19 @@ impl<F: Fs> Caller<'_, F> {
         let configs = configs.to_vec();
         let refusal = store.schemas_refusal(&Request::Alter { topic, configs });
         refusal.map_or(Ok(()), Err)
+    }
+
+    /// See [`Store::preview_alter`]. It is refused whenever the change itself would be.
+    pub(crate) fn preview_alter(
+        &mut self,
+        preview: &mut Preview,
+        budget: Budget,
+    ) -> Result<Option<Vec<String>>, RequestError> {
+        let now = self.now();
+        self.check_alter(&preview.topic, &preview.changes())?;
+        self.authorize(Describe, Topic(&preview.topic))?
+            .store
+            .preview_alter(preview, budget, now)
     }
 
     pub(crate) fn create_aside(

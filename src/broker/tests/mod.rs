@@ -41,6 +41,7 @@ mod making;
 mod markers;
 mod members;
 mod owner;
+mod preview;
 mod producers;
 mod read_only;
 mod readers;

@@ -3,6 +3,7 @@
 mod alter;
 pub(super) mod lifecycle;
 pub(super) mod making;
+pub(super) mod preview;
 
 use crate::api::{
     ConfigSource, ErrorCode, GroupProgress, Now, PartitionFigures, PartitionHealth, PartitionKey,

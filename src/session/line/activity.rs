@@ -145,7 +145,8 @@ fn target_of<'r>(request: &'r LineRequest<'_>) -> Option<Target<'r>> {
             | Request::Delete(topic)
             | Request::Partitions(topic, _)
             | Request::Describe(topic),
-        ) => *topic,
+        )
+        | LineRequest::Preview(topic, _) => *topic,
         LineRequest::Api(Request::Consume(consume)) => consume.topic,
         LineRequest::Take(request) => request.take().topic,
         _ => return None,

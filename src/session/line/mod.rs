@@ -15,7 +15,7 @@ use crate::api::outcome::{self, Exchange, Summary};
 use crate::api::{Asked, Request, RequestError, Response};
 use crate::auth::quota::Direction;
 use crate::auth::sasl::ScramServer;
-use crate::broker::{Caller, Outcome};
+use crate::broker::{Caller, Outcome, Preview};
 use crate::clock::stopwatch;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -276,6 +276,9 @@ fn execute<F: Fs>(
         LineRequest::GroupLag(group) => lag::group_lag(group, context),
         LineRequest::Diagnose(Some(group)) => lag::diagnose(group, context),
         LineRequest::Diagnose(None) => Ok(lag::list_problems(context)),
+        LineRequest::Preview(topic, changes) => {
+            Ok(preview_alter(Preview::new(topic, changes), context))
+        }
         LineRequest::Take(request) => queue::take(request, context),
         LineRequest::Acknowledge(receipts, ack) => Ok(queue::acknowledge(receipts, *ack, context)),
         LineRequest::Queue(name, changes) => queue::configure(name, changes, context),
@@ -289,6 +292,23 @@ fn execute<F: Fs>(
         LineRequest::Trace(filter, after) => activity::trace(filter, *after, context),
         LineRequest::Epoch(earlier) => reads::epoch(*earlier, context),
         LineRequest::Incarnation(target) => reads::incarnation(*target, context),
+    }
+}
+
+fn preview_alter<F: Fs>(mut preview: Preview, context: &mut Context<'_, F>) -> Step<F> {
+    match context
+        .caller
+        .preview_alter(&mut preview, context.work.renewed())
+    {
+        Ok(Some(effects)) => {
+            context.write_line(&format!("OK {} {}", effects.len(), preview.deleted()));
+            for effect in effects {
+                context.write_line(&effect);
+            }
+            Step::Done
+        }
+        Ok(None) => Step::after(Event::NextTurn, |context| preview_alter(preview, context)),
+        Err(error) => Client::fail(error, context),
     }
 }
 

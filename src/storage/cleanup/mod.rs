@@ -12,5 +12,6 @@ mod hold;
 mod late;
 pub(super) mod offset_map;
 mod overrun;
+pub(crate) mod preview;
 pub(super) mod progress;
 pub mod retention;

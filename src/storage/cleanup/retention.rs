@@ -302,7 +302,7 @@ impl<F: Fs> Log<F> {
         }))
     }
 
-    fn expiry(&self, facts: &SegmentFacts) -> Option<i64> {
+    pub(super) fn expiry(&self, facts: &SegmentFacts) -> Option<i64> {
         let config = &self.config;
         let expires = config.cleanup.deletes() && !config.keeps_all && config.retention_ms >= 0;
         let time = facts.time().filter(|_| expires)?;
@@ -374,15 +374,25 @@ impl<F: Fs> Log<F> {
 
     /// [`due`], whatever steps the wall clock made.
     fn why_due(&self, facts: &SegmentFacts, now_ms: i64) -> Option<Reason> {
+        self.why_due_at_size(facts, self.bytes(), now_ms)
+    }
+
+    /// [`Self::why_due`] once the log has shrunk to `bytes`.
+    pub(super) fn why_due_at_size(
+        &self,
+        facts: &SegmentFacts,
+        bytes: u64,
+        now_ms: i64,
+    ) -> Option<Reason> {
         if self.hold_left_ms(now_ms).is_some() {
             // No record is old at that time, so only the other rules apply.
-            return due(facts, self.bytes(), self.earliest, &self.config, i64::MIN);
+            return due(facts, bytes, self.earliest, &self.config, i64::MIN);
         }
         let kept_ms = self.config.retention_ms;
         let now_ms = facts.time().map_or(now_ms, |time| {
             time.saturating_add(self.context.age_ms(time, now_ms, kept_ms))
         });
-        due(facts, self.bytes(), self.earliest, &self.config, now_ms)
+        due(facts, bytes, self.earliest, &self.config, now_ms)
     }
 
     fn must_seal_idle(&self, now_ms: i64) -> bool {

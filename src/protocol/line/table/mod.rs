@@ -573,6 +573,17 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         ],
         syntax: Syntax::Line(trace::trace),
     },
+    VerbSpec {
+        name: "PREVIEW",
+        usage: "PREVIEW <topic> <config>=<value> ...",
+        reply: "OK <n> <deleted records>, then n lines of text",
+        shape: Shape::Lines,
+        options: &[],
+        about: &[
+            "Says how many records the same ALTER would delete, and when. It changes nothing.",
+        ],
+        syntax: Syntax::Line(parse::preview),
+    },
 ];
 
 /// The row of a verb, whatever its case.

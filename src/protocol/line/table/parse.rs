@@ -194,6 +194,16 @@ pub(super) fn create(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 
 pub(super) fn alter(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let topic = args.required("the topic")?;
+    let configs = changes(args)?;
+    Ok(broker(Request::Alter { topic, configs }))
+}
+
+pub(super) fn preview(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let topic = args.required("the topic")?;
+    Ok(request(LineRequest::Preview(topic, changes(args)?)))
+}
+
+fn changes(mut args: Args<'_>) -> Result<Vec<(&str, &str)>, ApiError> {
     let mut configs = Vec::new();
     let mut names = HashSet::new();
     while let Some((name, value)) = args.pair()? {
@@ -203,7 +213,7 @@ pub(super) fn alter(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     if configs.is_empty() {
         return Err(bad(format!("no change is given; usage: {}", args.usage())));
     }
-    Ok(broker(Request::Alter { topic, configs }))
+    Ok(configs)
 }
 
 fn check_new<'a>(names: &mut HashSet<&'a [u8]>, name: &'a [u8]) -> Result<(), ApiError> {

@@ -5,8 +5,6 @@ import { miniBroker } from './dom.js';
 import { count, groupLabel, many, named, offsetForm, size, toTopic } from './format.js';
 import { Mistake, OFFSET_HINT, change, numeric, pairs, partitionGrid } from './forms.js';
 
-/** @typedef {{name: string, value: string}} Setting */
-
 /** The settings of a new topic, from the fields of its form. */
 function newSettings(/** @type {string[]} */ [policy, retention, others]) {
   const typed = pairs(others).map(([name, value]) => {
@@ -40,13 +38,13 @@ const settingForm = (/** @type {string} */ name, /** @type {string[]} */ setting
   (setting, value) => miniBroker(['topics', 'alter', '--config', `${setting}=${value}`], [name]), {
     verb: 'Change',
     async plan(setting, value) {
-      /** @type {{configs: Setting[]}} */
-      const { configs } = await get(['topics', name]);
+      const configs = { [setting]: value };
+      /** @type {{effects: string[]}} */
+      const { effects } = await send('POST', ['topics', name], { configs, dry_run: true });
       return {
         question: `Change ${setting} of ${name}?`,
-        effects: [`It is now ${configs.find((each) => each.name === setting)?.value}, and becomes ${value === 'default' ? "the broker's value" : value}.`,
-          /retention|cleanup|compaction/.test(setting) && 'The broker may then delete records, which cannot be undone.'],
-        run: () => send('POST', ['topics', name], { configs: { [setting]: value } }).then(() => `Changed ${setting}.`),
+        effects,
+        run: () => send('POST', ['topics', name], { configs }).then(() => `Changed ${setting}.`),
       };
     },
   });

@@ -7,7 +7,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use serde::Deserialize;
 
 use crate::api::{Payload, Request, Response, Target};
-use crate::broker::{Outcome, Resumed};
+use crate::broker::{Outcome, Preview, Resumed};
 use crate::format::header_block;
 use crate::fs::Fs;
 use crate::protocol::json_record::JsonRecord;
@@ -24,6 +24,8 @@ pub(super) struct Topic {
     partitions: Option<u32>,
     #[serde(default)]
     configs: BTreeMap<String, serde_json::Value>,
+    #[serde(default)]
+    dry_run: bool,
 }
 
 impl Topic {
@@ -35,6 +37,9 @@ impl Topic {
 }
 
 pub(super) fn create<F: Fs>(body: &Topic, context: &mut Context<'_, F>) -> Started<F> {
+    if body.dry_run {
+        return Err(invalid_body("creating a topic has no dry_run"));
+    }
     let name = body.name.as_ref();
     let topic = name.ok_or_else(|| invalid_body("it needs a name"))?;
     let (topic, partitions) = (topic.as_bytes(), body.partitions);
@@ -63,11 +68,30 @@ pub(super) fn alter<F: Fs>(topic: &[u8], body: &Topic, context: &mut Context<'_,
             return Err(invalid_body(&reason));
         }
     }
+    if body.dry_run {
+        return Ok(dry_run(
+            body.with_configs(|configs| Preview::new(topic, &configs)),
+            context,
+        ));
+    }
     body.with_configs(|configs| {
         let alter = (!configs.is_empty()).then_some(Request::Alter { topic, configs });
         let grow = body.partitions.map(|to| Request::Partitions(topic, to));
         let requests: Vec<_> = alter.into_iter().chain(grow).collect();
         change(topic, &requests, context)
+    })
+}
+
+fn dry_run<F: Fs>(mut preview: Preview, context: &mut Context<'_, F>) -> Step<F> {
+    context.in_steps(move |context| {
+        let Some(effects) = context.caller.preview_alter(&mut preview, context.work)? else {
+            return Ok(Continue(Event::NextTurn));
+        };
+        Ok(Break(object(|result| {
+            result
+                .number("deleted", preview.deleted())
+                .texts("effects", &effects);
+        })))
     })
 }
 

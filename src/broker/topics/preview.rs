@@ -1,0 +1,221 @@
+//! The dry run of a change of settings: the new values in words, and how many records they delete, and when.
+
+use crate::api::{Now, RequestError, counted};
+use crate::broker::configs::InForce;
+use crate::broker::store::Store;
+use crate::broker::warnings::format_bytes;
+use crate::fs::Fs;
+use crate::storage::LogConfig;
+use crate::storage::cleanup::preview::Losses;
+use crate::work::{self, Budget};
+
+/// The settings that decide which records are deleted, or when.
+const DELETING: [&str; 9] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+];
+
+/// A dry run, which takes several turns for a large topic.
+#[derive(Debug, Default)]
+pub(crate) struct Preview {
+    pub(in crate::broker) topic: Vec<u8>,
+    changes: Vec<(String, String)>,
+    next_partition: usize,
+    unreadable_partitions: usize,
+    losses: Losses,
+}
+
+impl Preview {
+    pub(crate) fn new(topic: &[u8], changes: &[(&str, &str)]) -> Self {
+        Self {
+            topic: topic.to_owned(),
+            changes: changes
+                .iter()
+                .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(in crate::broker) fn changes(&self) -> Vec<(&str, &str)> {
+        self.changes
+            .iter()
+            .map(|(name, value)| (&**name, &**value))
+            .collect()
+    }
+
+    /// The records that would be past their retention at once.
+    pub(crate) fn deleted(&self) -> u64 {
+        self.losses.due + self.losses.delayed
+    }
+
+    fn is_changed(&self, setting: &str) -> bool {
+        self.changes.iter().any(|(name, _)| name == setting)
+    }
+
+    fn retention_effects(&self, config: &LogConfig, now_ms: i64) -> Vec<String> {
+        let Losses {
+            records,
+            due,
+            delayed,
+            expiry_ms,
+            ..
+        } = self.losses;
+        let total = counted(records, "record");
+        let mut effects = vec![match due {
+            0 => "Retention deletes no records now.".to_owned(),
+            _ if due == records => format!(
+                "Retention empties the topic at once: it deletes {total}. This cannot be undone."
+            ),
+            _ => format!("Retention deletes {due} of {total} at once. This cannot be undone."),
+        }];
+        if delayed > 0 {
+            effects.push(format!(
+                "It deletes {} as soon as open transactions end and the partitions are writable.",
+                counted(delayed, "record")
+            ));
+        }
+        if let Some((first, last)) = expiry_ms {
+            let [first, last] =
+                [first, last].map(|at| duration_in_words(at.saturating_sub(now_ms)));
+            let when = if first == last {
+                format!("in {last}")
+            } else {
+                format!("between {first} and {last} from now")
+            };
+            effects.push(format!("The remaining {} will expire {when}, or later if their segment gets newer records.", counted(records - self.deleted(), "record")));
+        }
+        if let Ok(bytes) = u64::try_from(config.retention_bytes)
+            && config.cleanup.deletes()
+        {
+            effects.push(format!(
+                "A partition loses its oldest segment whenever the newer ones hold {}.",
+                format_bytes(bytes)
+            ));
+        }
+        effects
+    }
+
+    fn compaction_effect(&self, config: &LogConfig) -> String {
+        let min_age = match config.min_compaction_lag_ms {
+            0 => String::new(),
+            ms => format!(", and are older than {}", duration_in_words(ms)),
+        };
+        format!(
+            "Compaction deletes all but the last record of each key, and all records without a key. Depending on the keys, its next run deletes up to {} of {}. \
+             Others follow once they are in a sealed segment, which takes {} or {}{min_age}. Tombstones then stay for {}.",
+            self.losses.compactable,
+            counted(self.losses.records - self.deleted(), "record"),
+            duration_in_words(config.segment_ms_in_force()),
+            format_bytes(config.segment_bytes.into()),
+            duration_in_words(config.delete_retention_ms)
+        )
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Continues a dry run. Returns its effects as sentences, or `None` if the budget is spent first.
+    pub(in crate::broker) fn preview_alter(
+        &mut self,
+        preview: &mut Preview,
+        budget: Budget,
+        now: Now,
+    ) -> Result<Option<Vec<String>>, RequestError> {
+        let (_, topic) = self.find_topic(&preview.topic)?;
+        let (old, keys) = (topic.overrides.clone(), topic.partitions.clone());
+        let new = old.altered(&preview.changes())?;
+        let config = self.in_force(Some(&new)).log_config();
+        for key in keys.into_iter().skip(preview.next_partition) {
+            work::charge(work::CALL);
+            let mut is_read = false;
+            if let Ok(partition) = self.written(key) {
+                if !partition.log.preload_segments(Some(i64::MAX), budget) {
+                    return Ok(None);
+                }
+                is_read = partition
+                    .log
+                    .preview(config, now.wall_ms, &mut preview.losses)
+                    .is_ok();
+            }
+            preview.unreadable_partitions += usize::from(!is_read);
+            preview.next_partition += 1;
+            if budget.is_spent() {
+                return Ok(None);
+            }
+        }
+        let (old, new) = (self.in_force(Some(&old)), self.in_force(Some(&new)));
+        Ok(Some(self.effects(preview, old, new, now)))
+    }
+
+    fn effects(
+        &self,
+        preview: &Preview,
+        old: InForce<'_>,
+        new: InForce<'_>,
+        now: Now,
+    ) -> Vec<String> {
+        let mut effects = Vec::new();
+        for ((name, before, _), (_, after, _)) in old.describe().into_iter().zip(new.describe()) {
+            if preview.is_changed(name) {
+                let [before, after] = [before, after].map(|value| value_in_words(name, value));
+                effects.push(format!("{name} is now {before}, and becomes {after}."));
+            }
+        }
+        if preview.deleted() == 0 && !DELETING.iter().any(|name| preview.is_changed(name)) {
+            return effects;
+        }
+        let config = new.log_config();
+        effects.extend(preview.retention_effects(&config, now.wall_ms));
+        if config.compacts_now() {
+            effects.push(preview.compaction_effect(&config));
+        }
+        if self.settings.retention_total_bytes > 0 && new.allows_deletion() {
+            effects.push(format!("The broker also deletes the oldest segments whenever all topics together exceed {}.", format_bytes(self.settings.retention_total_bytes)));
+        }
+        if preview.unreadable_partitions > 0 {
+            effects.push(format!(
+                "More records may be deleted, because {} could not be read.",
+                counted(preview.unreadable_partitions, "partition")
+            ));
+        }
+        effects
+    }
+}
+
+fn value_in_words(name: &str, value: String) -> String {
+    match (name.rsplit('.').next(), value.parse::<i64>()) {
+        (Some("ms" | "bytes"), Ok(-1 | i64::MAX)) => "unlimited".to_owned(),
+        (Some("ms"), Ok(ms @ 0..)) => duration_in_words(ms),
+        (Some("bytes"), Ok(bytes @ 0..)) => format_bytes(bytes.unsigned_abs()),
+        _ if value.is_empty() => "empty".to_owned(),
+        _ => value,
+    }
+}
+
+/// Such as `30 milliseconds` or `about 7 days`.
+fn duration_in_words(ms: i64) -> String {
+    let ms = ms.max(0).unsigned_abs();
+    let units = [
+        ("day", 86_400_000),
+        ("hour", 3_600_000),
+        ("minute", 60_000),
+        ("second", 1000),
+    ];
+    let fitting = units
+        .into_iter()
+        .find(|&(_, length)| ms == length || ms >= 2 * length);
+    let (unit, length) = fitting.unwrap_or(("millisecond", 1));
+    let about = if ms.is_multiple_of(length) {
+        ""
+    } else {
+        "about "
+    };
+    format!("{about}{}", counted((ms + length / 2) / length, unit))
+}
