@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod input;
 mod ledger;
 mod transaction;
 mod unencoded;
@@ -236,8 +237,13 @@ impl<'t> Sink<'t> {
 
     fn lines(&mut self, args: &Args) -> Result<(), Failure> {
         let mut lines = Lines::default();
+        let mut is_first = true;
         for number in 1.. {
             let Some(line) = lines.next()? else { break };
+            if is_first && !line.trim_ascii().is_empty() {
+                is_first = false;
+                self.check_format(args, line);
+            }
             match self.line(args, Place::Line(number), line) {
                 // The end of this command would hand whatever else is typed or pasted to the shell, which carries it out.
                 Err(failure) if self.is_typed => {
@@ -257,6 +263,15 @@ impl<'t> Sink<'t> {
         }
         let words = format!("lines that were not sent: {}", self.mistyped);
         Err(Failure::Failed(words))
+    }
+
+    fn check_format(&self, args: &Args, first_line: &[u8]) {
+        // With these flags, incomplete JSON is an error.
+        let parses_json = args.json || args.schema.is_some();
+        let indented = || input::indented_json_warning(first_line).filter(|_| !parses_json);
+        if let Some(warning) = input::compression_warning(first_line).or_else(indented) {
+            self.progress.tell(&warning);
+        }
     }
 
     fn line(&mut self, args: &Args, place: Place, line: &[u8]) -> Result<(), Failure> {

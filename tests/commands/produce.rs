@@ -482,3 +482,27 @@ fn plain_values_for_a_topic_with_a_schema_are_stored_with_one_warning() {
     assert_eq!(warnings(&["ages", "--json"], br#"{"value":null}"#), "");
     assert_eq!(warnings(&["age"], b"7\n"), "");
 }
+
+#[test]
+fn indented_json_and_compressed_input_are_stored_with_a_warning() {
+    let broker = Broker::start();
+    for (topic, input, advice) in [
+        ("object", &b"{\n  \"id\": 1\n}\n"[..], "`jq -c .`"),
+        (
+            "array",
+            b"\n[{\"id\": 1},\n {\"id\": 2}]\n",
+            "`jq -c '.[]'`",
+        ),
+        ("gzip", b"\x1f\x8b\x08\0\n\x03\n", "`gzip -dc FILE`"),
+    ] {
+        let ended = run_with_input(&broker, &["produce", topic], input);
+        assert!(
+            ended.code == 0 && ended.err.matches(advice).count() == 1,
+            "{ended:?}"
+        );
+        assert_eq!(run(&broker, &["consume", topic]).out, input);
+    }
+    for line in ["{\"id\": 1}", "[1, 2]", "[2026-01-31] started", "{name}"] {
+        run_with_input(&broker, &["produce", "t"], line.as_bytes()).good();
+    }
+}

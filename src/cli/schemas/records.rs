@@ -3,6 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
+
 use crate::cli::Failure;
 use crate::client::{Endpoint, Error, Fetched};
 use crate::json;
@@ -179,11 +181,41 @@ impl Encoder {
     }
 
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        let (id, schema) = &self.schema;
         let json = utf8(json)?;
-        if matches!(json.trim(), "{" | "[" | "[{") {
-            return Err("continues on the next line; `jq -c .` puts each value on one line, and --file reads a whole file".to_owned());
+        self.encode_text(json)
+            .map_err(|reason| self.with_advice(reason, json.trim()))
+    }
+
+    /// Recognizes input that does not have one JSON value on each line.
+    fn with_advice(&self, reason: String, text: &str) -> String {
+        const SPLIT: &str = "`jq -c '.[]'` puts each element of an array on one line";
+        const JOIN: &str = "`jq -c .` puts each whole value on one line";
+        let is_one_line = !text.contains('\n');
+        match serde_json::from_str(text) {
+            Ok(Value::Array(items))
+                if items
+                    .first()
+                    .is_some_and(|first| self.encode_text(&first.to_string()).is_ok()) =>
+            {
+                format!("is an array, but the schema describes its elements; {SPLIT}")
+            }
+            Err(error) if error.is_eof() && is_one_line && text.starts_with('[') => {
+                format!("continues on the next line; {SPLIT}, and {JOIN}")
+            }
+            Err(error) if error.is_eof() && is_one_line && text.starts_with('{') => {
+                format!("continues on the next line; {JOIN}, and --file reads a whole file")
+            }
+            Err(_) if !text.starts_with(['{', '[']) && text.contains([',', ';', '\t']) => {
+                format!(
+                    "{reason}. If the input is CSV, convert it to JSON lines first, for example with Miller: `mlr --icsv --ojsonl cat`"
+                )
+            }
+            _ => reason,
         }
+    }
+
+    fn encode_text(&self, json: &str) -> Result<Vec<u8>, String> {
+        let (id, schema) = &self.schema;
         let bytes = schema.encode(*id, json, self.message.as_deref());
         let bytes = bytes.map_err(|error| format!("does not fit schema {id}: {error}"))?;
         match self
