@@ -4,6 +4,8 @@
 
 mod input;
 mod ledger;
+mod place;
+mod resent;
 mod transaction;
 mod unencoded;
 
@@ -30,7 +32,8 @@ use super::schemas::records::Encoder;
 use super::spoken::TERMINAL_LINE_BYTES;
 use super::target::parse_target;
 use super::{Failure, signals, start_words};
-use ledger::{Ledger, Place};
+use ledger::Ledger;
+use place::Place;
 use transaction::Atomic;
 
 /// Records between two looks at what the broker answered, at most.
@@ -212,8 +215,12 @@ impl<'t> Sink<'t> {
         let caught = signals::before_end(move || {
             if let Some(status) = &status {
                 screen.tell(&status.describe("interrupted"));
-            } else if let Some(words) = lock(&last).interrupted(LAST_MOMENT) {
-                screen.tell(&words);
+            } else {
+                let mut ledger = lock(&last);
+                let rest = ledger.interrupted(LAST_MOMENT);
+                for words in ledger.resent.warning().into_iter().chain(rest) {
+                    screen.tell(&words);
+                }
             }
         });
         caught.map_err(|e| Failure::Failed(format!("cannot catch signals: {e}")))?;
@@ -403,6 +410,9 @@ impl<'t> Sink<'t> {
                 let _ = producer.flush();
                 let mut ledger = lock(&self.ledger);
                 let done = ledger.finish().and(read);
+                if let Some(warning) = ledger.resent.warning() {
+                    self.progress.tell(&warning);
+                }
                 done.map_err(|failure| Failure::Failed(ledger.words(&failure.message())))
             }
         };

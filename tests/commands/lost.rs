@@ -216,3 +216,18 @@ fn a_connection_that_is_lost_again_prints_nothing_twice() {
     let ended = ended(spawn_at(&twice_lost(4), &four));
     assert_eq!((ended.code, ended.text().as_str()), (0, "0\n1\n2\n3\n"));
 }
+
+#[test]
+fn produce_names_the_lines_that_it_sent_again() {
+    for (request, words) in [
+        ("PRODUCE ", "the first record of t twice"),
+        ("BATCH ", "1 record twice: line 2;"),
+    ] {
+        let broker = Broker::start();
+        let mut child = spawn_at(&without(request, broker.addr(), None), &["produce", "t"]);
+        child.stdin.take().unwrap().write_all(b"1\n2\n").unwrap();
+        let ended = ended(child);
+        assert!(ended.code == 0 && ended.err.contains(words), "{ended:?}");
+        assert_eq!(run(&broker, &["consume", "t"]).good(), "1\n2\n");
+    }
+}

@@ -1,7 +1,6 @@
 //! What became of the lines or files that were read, and how to go on after those that are stored.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -10,22 +9,8 @@ use crate::client::{Delivery, Error};
 
 use super::super::Failure;
 use super::super::stored::Stored;
-
-/// Where a record was read.
-#[derive(Debug)]
-pub(super) enum Place {
-    Line(u64),
-    File(PathBuf),
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Line(number) => write!(f, "line {number}"),
-            Self::File(path) => write!(f, "{}", path.display()),
-        }
-    }
-}
+use super::place::Place;
+use super::resent::Resent;
 
 /// The records that are on their way, and those whose fate is known.
 #[derive(Debug, Default)]
@@ -37,6 +22,7 @@ pub(super) struct Ledger {
     /// In the order in which they were read; without a delivery, what was no record.
     waiting: VecDeque<(Place, Option<Delivery>)>,
     stored: Stored,
+    pub(super) resent: Resent,
     /// The first record that was refused.
     refused: Option<Failure>,
 }
@@ -85,7 +71,12 @@ impl Ledger {
             match delivery.as_ref().map(&answer) {
                 // No answer yet.
                 Some(None) => break,
-                Some(Some(Ok(_))) => self.stored.note(1, true),
+                Some(Some(Ok(_))) => {
+                    self.stored.note(1, true);
+                    if delivery.as_ref().is_some_and(Delivery::was_resent) {
+                        self.resent.add(place);
+                    }
+                }
                 Some(Some(Err(error))) => {
                     self.stored.note(1, false);
                     let words = format!("{place}: {}", with_cli_advice(&error));

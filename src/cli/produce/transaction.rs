@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::ledger::Place;
+use super::place::Place;
 use crate::cli::Failure;
 use crate::cli::failure::with_cli_advice;
 use crate::client::{Error, Message, Producer, Transaction, TransactionOptions};

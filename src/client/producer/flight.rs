@@ -249,7 +249,11 @@ impl State {
                     if sent.is_given_up {
                         self.finish(sent.batch);
                     } else {
-                        queue.again.extend(sent.batch.without_first(decided));
+                        let batch = sent.batch;
+                        batch
+                            .receipt
+                            .note_resent(batch.first + decided..batch.first + batch.count);
+                        queue.again.extend(batch.without_first(decided));
                     }
                 }
             }

@@ -309,7 +309,14 @@ impl Producer {
     fn first_record(&self, admin: &mut Admin, message: &Message<'_>) -> Result<Delivery, Error> {
         let mut request = Vec::new();
         message.put_request(&message.target(), &mut request);
-        let placed = admin.with(|connection| Placed::parse(&connection.ask_long(&request)?))?;
+        let placed = admin.with(|connection| Placed::parse(&connection.ask_long(&request)?));
+        if matches!(placed, Err(Error::Lost { .. })) {
+            log::warn!(
+                "the connection was lost, so a retry may store the first record of {} twice",
+                message.topic
+            );
+        }
+        let placed = placed?;
         let receipt = Arc::new(Receipt::new(Arc::clone(&self.shared), usize::MAX));
         receipt.seal(1);
         receipt.decide(0, 1, Ok(placed));

@@ -1,6 +1,7 @@
 //! What became of records: one receipt for a batch, a handle for each record in it.
 
 use crate::client::wire::lock;
+use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ struct Results {
     decided: u32,
     /// How many records there are, once none is added any more.
     total: Option<u32>,
+    /// The indexes that were in flight when a connection was lost.
+    resent: Vec<Range<u32>>,
 }
 
 /// What became of the records of one batch.
@@ -98,6 +101,13 @@ impl Receipt {
         }
         drop(results);
         self.news.notify_all();
+    }
+
+    pub(super) fn note_resent(&self, indexes: Range<u32>) {
+        let resent = &mut lock(&self.results).resent;
+        if !resent.contains(&indexes) {
+            resent.push(indexes);
+        }
     }
 
     /// Waits until all of its records are decided.
@@ -151,6 +161,15 @@ impl Delivery {
         let (news, results) = (&self.receipt.news, lock(&self.receipt.results));
         drop(news.wait_timeout_while(results, timeout, |all| all.of(self.index).is_none()));
         self.peek()
+    }
+
+    /// Whether the record was sent again after a lost connection, so that it may be stored twice.
+    #[cfg(feature = "cli")]
+    pub(crate) fn was_resent(&self) -> bool {
+        lock(&self.receipt.results)
+            .resent
+            .iter()
+            .any(|indexes| indexes.contains(&self.index))
     }
 
     /// The broker's answer, where it is there already.
