@@ -4,8 +4,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::value::SeqAccessDeserializer;
+use serde::de::{Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+
+use crate::api::quoted;
 
 /// A record as `consume --as json` prints it, with its bytes decoded.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,7 +48,7 @@ struct JsonFields {
     #[serde(default, deserialize_with = "said")]
     value: Option<Nullable>,
     value_base64: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "headers")]
     headers: Vec<Vec<Option<String>>>,
     crc: Option<String>,
     encode: Option<Encoding>,
@@ -104,6 +107,45 @@ impl<'de> Visitor<'de> for GivenVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<Given, A::Error> {
         IgnoredAny.visit_map(members).map(|_| Given::Json)
+    }
+}
+
+fn headers<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Vec<Option<String>>>, D::Error> {
+    deserializer.deserialize_any(HeadersVisitor)
+}
+
+/// Reads the fields of each header. An object keeps its order and its repeated names.
+struct HeadersVisitor;
+
+impl<'de> Visitor<'de> for HeadersVisitor {
+    type Value = Vec<Vec<Option<String>>>;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(r#"headers as {"name":"value"} or [["name","value"]]"#)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Self::Value, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
+        let mut headers = Vec::new();
+        while let Some((name, value)) = members.next_entry::<String, Option<Given>>()? {
+            let value = match value {
+                None => None,
+                Some(Given::Text(text)) => Some(text),
+                Some(Given::Json) => {
+                    let name = quoted(name.as_bytes());
+                    return Err(A::Error::custom(format!(
+                        "the header '{name}' must be a string or null"
+                    )));
+                }
+            };
+            headers.push(vec![Some(name), value]);
+        }
+        Ok(headers)
     }
 }
 
@@ -270,6 +312,14 @@ mod tests {
     }
 
     #[test]
+    fn headers_as_an_object_keep_their_order_and_repeated_names() {
+        let object = JsonRecord::parse(br#"{"value":"v","headers":{"z":"1","a":null,"z":"2"}}"#);
+        let pairs =
+            JsonRecord::parse(br#"{"value":"v","headers":[["z","1"],["a",null],["z","2"]]}"#);
+        assert_eq!(object.unwrap(), pairs.unwrap());
+    }
+
+    #[test]
     fn a_key_or_value_in_json_keeps_its_digits_and_order() {
         let line = r#" { "headers": [["value", "x"]], "\u0076alue" : {"z": [1.50, 123456789012345678901234567890],
             "key": "é \" \\", "a": null} , "key":7}"#;
@@ -298,6 +348,8 @@ mod tests {
             (r#"{"key":"a"}"#, "no value; use null"),
             (r#"{"value":null,"headers":[["a"]]}"#, "a header is"),
             (r#"{"value":null,"headers":[[null,"x"]]}"#, "a header is"),
+            (r#"{"value":null,"headers":{"a":1}}"#, "header 'a' must be"),
+            (r#"{"value":null,"headers":"a"}"#, "expected headers as"),
             (r#"{"value":"x","crc":"bad"}"#, "damaged"),
         ] {
             let error = JsonRecord::parse(line.as_bytes()).unwrap_err();
