@@ -76,7 +76,7 @@ fn schemas_are_registered_checked_listed_and_shown() {
         mb schemas check t-value wider.avsc => ...incompatible: version 1: ...extra...exit 1
         mb schemas register t-value wider.avsc => ...incompatible...extra...exit 1
         mb schemas check t-value key.json --type avro => ...object...exit 1
-        mb schemas register 't-value ?/%' key.json => 2
+        mb schemas register 't-value ?/%' key.json => ...guessed that key.json is JSON Schema; --type ... 2
         mb schemas list => t-value 1 1 AVRO t-value ?/% 1 2 JSON
         mb schemas list t-value --json => {"subject":"t-value","version":1,"id":1,"type":"AVRO"}
         mb schemas list t => ...subject 't' not found...exit 1
@@ -160,7 +160,7 @@ fn a_json_schema_is_checked_unless_that_is_turned_off() {
     let (_dir, server) = start(&["--schema-writes"]);
     transcript(
         &server,
-        r#"echo '{"properties":{"n":{"minimum":1}}}' >n.json; mb schemas register t-value n.json => 1
+        r#"echo '{"properties":{"n":{"minimum":1}}}' >n.json; mb schemas register t-value n.json --type json => 1
         printf '{"n":1}\n{"n":0}\n' | mb produce t --schema t-value => ...line 2: ...field n: ...--no-validate...exit 1
         echo '{"n":-1}' | mb produce t --schema t-value --no-validate; mb consume t --decode => {"n":1} {"n":-1}"#,
     );
@@ -181,7 +181,7 @@ fn json_lines_are_encoded_and_decoded_in_each_language() {
     let (_dir, server) = start(&["--schema-writes"]);
     transcript(
         &server,
-        r#"mb schemas register t-value order.avsc; mb schemas register t-key key.json => 1 2
+        r#"mb schemas register t-value order.avsc; mb schemas register t-key key.json --type json => 1 2
         printf '{"k": 1}|{"n": 9007199254740993}\n\n' | mb produce t -K '|' --schema t-value --key-schema t-key =>
         echo '{"key":"plain","value":null}' | mb produce t --json --schema t-value => ...add --key-schema t-key
         mb consume t --decode --format '%k=%s;' => {"k":1}={"n":9007199254740993};plain=;
@@ -225,7 +225,7 @@ fn the_commands_log_in_over_tls_and_obey_the_acls() {
         mb users add shop --write t --read t --out shop --data-dir data => ...
         mb schemas list => ...TLS_REQUIRED...tls://...exit 1
         MINI_BROKER_CA=shop/ca.pem "$0" schemas list -b tls://127.0.0.1:$PORT => ...MINI_BROKER_USER...exit 1
-        mb schemas register secret key.json -b file:admin/java.properties => 1
+        mb schemas register secret key.json --type json -b file:admin/java.properties => 1
         mb schemas register t-value order.avsc -b file:shop/client.conf => 2
         mb schemas register secret key.json -b file:shop/client.conf => ...write on topic secret...exit 1
         mb schemas list -b file:shop/client.conf 2>warning => t-value 1 2 AVRO
@@ -256,7 +256,7 @@ fn the_broker_decodes_within_limits_and_only_with_visible_schemas() {
         &server,
         r#"mb schemas register secret order.avsc => 1
         mb schemas register t-key list.avsc --reference Order=secret@1 => 2
-        echo '{"type":"array","items":"null"}' >nulls; mb schemas register t-value nulls => 3
+        echo '{"type":"array","items":"null"}' >nulls; mb schemas register t-value nulls => ...guessed that nulls is Avro; --type ... 3
         for user in 'root --admin' 'shop --read t'; do echo password | mb users add $user --password-stdin --data-dir data; done => ..."#,
     );
     assert_eq!(decode(&server, 1, &[&[2]])["error_code"], 40403);

@@ -266,6 +266,27 @@ fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), F
 }
 
 impl Candidate {
+    /// Reports the guess, unless the file's extension names that language.
+    fn guess_language(&self, text: &str) -> &'static str {
+        let has_extension = |name: &str| self.file.extension().is_some_and(|end| end == name);
+        let document: Value = serde_json::from_str(text).unwrap_or_default();
+        let has = |member: &str| document.get(member).is_some();
+        let (language, name) = if has_extension("proto") {
+            return "protobuf";
+        } else if has("$schema") || has("properties") {
+            ("json", "JSON Schema")
+        } else if has_extension("avsc") {
+            return "avro";
+        } else {
+            ("avro", "Avro")
+        };
+        log::warn!(
+            "guessed that {} is {name}; --type avro, json or protobuf sets the language",
+            self.file.display()
+        );
+        language
+    }
+
     fn post<T: DeserializeOwned>(&self, root: &str) -> Result<T, Failure> {
         let name = self.file.display();
         let mut bytes = Vec::new();
@@ -277,14 +298,10 @@ impl Candidate {
             .map_err(|error| Failure::Failed(format!("cannot read {name}: {error}")))?;
         let text =
             records::utf8(&bytes).map_err(|reason| Failure::Failed(format!("{name} {reason}")))?;
-        let document: Value = serde_json::from_str(text).unwrap_or_default();
-        let has = |member: &str| document.get(member).is_some();
-        let language = match &self.language {
-            Some(language) => language.as_str(),
-            None if self.file.extension().is_some_and(|end| end == "proto") => "protobuf",
-            None if has("$schema") || has("properties") => "json",
-            None => "avro",
-        };
+        let language = self
+            .language
+            .as_deref()
+            .unwrap_or_else(|| self.guess_language(text));
         let body = json!({"schema": text, "schemaType": language.to_uppercase(), "references": self.reference});
         let body = body.to_string();
         if body.len() > SCHEMA_BYTES_MAX {
