@@ -4,10 +4,24 @@
 
 use std::fmt::Write;
 
+use crate::text::without_mark;
+
 /// Names and values in the order of the file; the last value of a name counts.
 pub(crate) type Properties = Vec<(String, String)>;
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
+
+/// The text of a file, with LF as its line end. What is not UTF-8 is Latin-1, Java's own encoding for properties.
+///
+/// # Errors
+/// The rest of a sentence that begins with the file's name.
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let bytes =
+        without_mark(bytes).map_err(|encoding| format!("is {encoding}; save it as UTF-8"))?;
+    let text = String::from_utf8(bytes.to_vec())
+        .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect());
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
 
 /// Parses lines without escapes. Errors quote no text, which may be a password.
 pub(crate) fn parse_plain(text: &str) -> Result<Properties, String> {

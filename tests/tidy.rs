@@ -31,7 +31,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("sys", &[]),
     ("text", &[]),
     ("tls", &[]),
-    ("properties", &[]),
+    ("properties", &["text"]),
     ("work", &[]),
     ("ordered", &[]),
     ("format", &["record"]),

@@ -7,8 +7,7 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use crate::cli::target::is_match;
-use crate::properties::parse_java;
-use crate::text::without_mark;
+use crate::properties::{decode, parse_java};
 
 use super::plan::{Origin, Rank};
 
@@ -72,13 +71,8 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<(String, String)>, String> {
             "{file} is larger than {FILE_BYTES_MAX} bytes; expected Java properties"
         ));
     }
-    let bytes = without_mark(&bytes)
-        .map_err(|encoding| format!("{file} is {encoding}; save it as UTF-8"))?;
-    // Java's own encoding for properties is ISO 8859-1.
-    let text = String::from_utf8(bytes.to_vec())
-        .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect());
-    parse_java(&text.replace("\r\n", "\n").replace('\r', "\n"))
-        .map_err(|error| format!("{file}: {error}"))
+    let text = decode(&bytes).map_err(|reason| format!("{file} {reason}"))?;
+    parse_java(&text).map_err(|error| format!("{file}: {error}"))
 }
 
 pub(super) fn from_file(path: &Path, rank: Rank) -> Result<Properties, String> {

@@ -24,25 +24,25 @@ pub(crate) struct ClientFile {
 impl ClientFile {
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let name = path.display();
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         let len = File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
             .map_err(|error| format!("cannot read {name}: {error}"))?;
         if len as u64 > FILE_BYTES_MAX {
             return Err(format!(
                 "{name} is larger than {FILE_BYTES_MAX} bytes; expected a client.conf"
             ));
         }
-        let text = text.trim_start_matches('\u{feff}');
+        let text = properties::decode(&bytes).map_err(|reason| format!("{name} {reason}"))?;
         let is_java = |line: &str| {
             JAVA_PREFIXES
                 .iter()
                 .any(|prefix| line.trim_start().starts_with(prefix))
         };
         let properties = if text.lines().any(is_java) {
-            properties::parse_java(text)
+            properties::parse_java(&text)
         } else {
-            properties::parse_plain(text)
+            properties::parse_plain(&text)
         };
         Ok(Self {
             properties: properties.map_err(|error| format!("{name}: {error}"))?,
@@ -209,6 +209,21 @@ impl ClientFile {
 #[expect(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_may_be_latin_1_with_any_line_end_and_keeps_its_backslashes() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("client.conf");
+        for bytes in [
+            &b"# Gr\xf6\xdfe\rsasl.password=\xe4\\n\r"[..],
+            b"\xef\xbb\xbfsasl.password=\xc3\xa4\\n\r\n",
+        ] {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(ClientFile::read(&path).unwrap().password(), Some("ä\\n"));
+        }
+        std::fs::write(&path, b"\xff\xfea\0").unwrap();
+        assert!(ClientFile::read(&path).is_err_and(|error| error.contains("is UTF-16")));
+    }
 
     #[test]
     fn an_invalid_file_is_named_with_the_cause_but_without_its_password() {
