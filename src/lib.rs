@@ -41,6 +41,8 @@ pub mod addr;
 #[doc(hidden)]
 pub mod api;
 mod auth;
+#[cfg(feature = "cli")]
+mod backup;
 #[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod broker;

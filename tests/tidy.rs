@@ -53,15 +53,16 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("mirror", &["addr", "api", "auth", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
-    ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "schema", "storage", "sys", "testing", "text", "tls"]),
+    ("backup", &["api", "broker", "clock", "dump", "fs", "storage", "sys", "text"]),
+    ("cli", &["addr", "api", "auth", "backup", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "schema", "storage", "sys", "testing", "text", "tls"]),
 ];
 
 /// Where a clock may be read: the edge, and the clients' side. Everything else is handed the time as a value.
-const CLOCK_READERS: &[&str] = &["clock", "net", "cli", "client", "mirror"];
+const CLOCK_READERS: &[&str] = &["clock", "net", "backup", "cli", "client", "mirror"];
 
 /// Where threads may be: what is no part of the broker. A shell waits on a terminal and a socket at once, a producer writes while it
 /// reads, and a test has its broker beside it.
-const WITH_THREADS: &[&str] = &["cli", "client", "mirror", "testing"];
+const WITH_THREADS: &[&str] = &["backup", "cli", "client", "mirror", "testing"];
 
 /// The one place of the broker that starts a thread: for work that waits for the disk, and that shares none of the broker's state.
 const BESIDE_THE_LOOP: &str = "src/fs/task.rs";

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::rc::Rc;
 
+use crate::backup::contents;
+use crate::backup::verify::{config_faults, note_journal};
 use crate::clock::{Clock, SystemClock};
 use crate::dump::directory::{self, What};
 use crate::dump::segment::are_indexes_wrong;
@@ -19,8 +21,8 @@ use crate::storage::recovery::repair::{
 use crate::storage::{Error, FsyncPolicy, LogContext, journal};
 
 use super::failure::{Failure, failed};
+use super::say;
 use super::target::{check_data_directory, write_as_owner};
-use super::verify::{config_faults, note_journal};
 
 /// Show how a data directory would be repaired; repair it with --yes.
 ///
@@ -233,9 +235,10 @@ fn plans(
 
 /// What would be done.
 fn look(root: &Path, by_hand: &[String], report: &mut String) -> Result<ExitCode, Error> {
-    if note_journal(root)? {
+    if note_journal(root, say)? {
         let _ = writeln!(report, "{}", journal::DAMAGED);
     }
+    describe_differences(root, "would be", report)?;
     let plans = plans(root, &Checkpoints::load(DiskFs, root), false)?;
     for (place, _, plan) in &plans {
         describe(place, plan, "would be", report);
@@ -253,6 +256,7 @@ fn look(root: &Path, by_hand: &[String], report: &mut String) -> Result<ExitCode
 /// Does it, under the directory's lock. The report tells what was done also where the rest fails.
 fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCode, Error> {
     let mut data_dir = DataDir::lock(DiskFs, root)?;
+    describe_differences(root, "was", &mut report.text)?;
     let is_clean = data_dir.begin()?;
     let checkpoints = Rc::clone(data_dir.checkpoints());
     let replayed = journal::recover(&DiskFs, root, &checkpoints)?;
@@ -300,7 +304,19 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
         let nothing = if needs_hand { NOTHING_ELSE } else { NOTHING };
         report.text.push_str(nothing);
     }
+    contents::update(root).map_err(Error::io("listing", root))?;
     Ok(ExitCode::from(u8::from(needs_hand)))
+}
+
+/// Names the files in which a backup differs from its list.
+fn describe_differences(root: &Path, was: &str, out: &mut String) -> Result<(), Error> {
+    for finding in contents::differences(root, say).map_err(Error::io("listing", root))? {
+        if let What::File(what) = &finding.what {
+            let file = finding.file.escape_debug();
+            let _ = writeln!(out, "{file}: {what}: the list of files {was} updated");
+        }
+    }
+    Ok(())
 }
 
 /// The offsets from `from` until before `next`, as `consume` names them too: the last one is the last that is meant.

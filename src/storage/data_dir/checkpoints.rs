@@ -89,7 +89,7 @@ impl<F: Fs> Checkpoints<F> {
     }
 
     /// If recovery-point is missing or damaged, marks every partition as unknown. Each later write keeps the mark until that log is opened.
-    pub(super) fn mark_lost_recovery_points(&self) -> Result<(), Error> {
+    pub(crate) fn mark_lost_recovery_points(&self) -> Result<(), Error> {
         let mut table = self.recovery.borrow_mut();
         if table.was_loaded {
             return Ok(());

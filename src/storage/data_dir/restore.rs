@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::checksum::{verified, with_checksum};
@@ -53,11 +54,16 @@ impl Restored {
 
     /// `None` if the directory was never restored.
     pub(crate) fn read<F: Fs>(fs: &F, root: &Path) -> io::Result<Option<Self>> {
-        let Some(text) = read_text(fs, &root.join(RESTORED))? else {
-            return Ok(None);
-        };
-        Ok(Some(serde_json::from_str(verified(&text)?)?))
+        read_json(fs, &root.join(RESTORED))
     }
+}
+
+/// Reads what [`DataDir::write_json`] wrote; `None` if the file is missing.
+pub(super) fn read_json<F: Fs, T: DeserializeOwned>(fs: &F, path: &Path) -> io::Result<Option<T>> {
+    let Some(text) = read_text(fs, path)? else {
+        return Ok(None);
+    };
+    Ok(Some(serde_json::from_str(verified(&text)?)?))
 }
 
 impl<F: Fs> DataDir<F> {
@@ -68,13 +74,18 @@ impl<F: Fs> DataDir<F> {
 
     /// Stores `restored`, and only then removes the mark.
     pub(crate) fn complete_restore(&self, restored: &Restored) -> Result<(), Error> {
-        let path = self.root.join(RESTORED);
-        let json = serde_json::to_string(restored)
-            .map_err(|error| Error::io("write", &path)(error.into()))?;
-        self.checkpoints
-            .replace_text(&path, &with_checksum(&(json + "\n")))?;
+        self.write_json(RESTORED, restored)?;
         remove_if_there(&self.fs, &self.root.join(BACKUP_MARK))?;
         self.sync_root()
+    }
+
+    /// Replaces a file by a checksum and a line of JSON.
+    pub(super) fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), Error> {
+        let path = self.root.join(name);
+        let json = serde_json::to_string(value)
+            .map_err(|error| Error::io("write", &path)(error.into()))?;
+        self.checkpoints
+            .replace_text(&path, &with_checksum(&(json + "\n")))
     }
 
     /// Tells backups how much free space the broker needs.

@@ -12,34 +12,29 @@ use crate::storage::segment::walk::{Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
 use crate::storage::{Error, LogConfig, OffsetRow};
 
-/// The part of a segment before its first incomplete or damaged entry.
-pub(crate) struct Intact {
-    pub(crate) bytes: u64,
-    /// The suffix and content of each index of that part.
-    pub(crate) indexes: [(&'static str, Vec<u8>); 2],
-}
-
-/// Scans the last segment of a partition.
-pub(crate) fn intact_part<F: Fs>(fs: &F, log: &Path, base: i64) -> io::Result<Intact> {
+/// The suffix and content of each index of a last segment, up to its first incomplete or damaged entry.
+pub(crate) fn intact_indexes<F: Fs>(
+    fs: &F,
+    log: &Path,
+    base: i64,
+) -> io::Result<[(&'static str, Vec<u8>); 2]> {
     let log = fs.open(log, OpenMode::Read)?;
     let mut window = Window::new(&log, log.len()?, SCAN_CHUNK_BYTES, Vec::new());
-    let (mut builder, mut bytes) = (RowBuilder::default(), 0);
+    let mut builder = RowBuilder::default();
     let no_index: Vec<OffsetRow> = Vec::new();
     let interval = LogConfig::default().index_interval_bytes;
     if let Some(bounds) = detect_bounds(&mut window, base, i64::MAX, &no_index)? {
         let mut walk = Walk::new(bounds, 0, base);
         while let Step::Entry { position, head } = walk.step(&mut window, &no_index)? {
             builder.note(base, position, &head, interval, false);
-            bytes = position + u64::from(head.length);
         }
     }
     builder.note_time();
     let (offsets, times) = (builder.offset_rows, builder.time_rows);
-    let indexes = [
+    Ok([
         ("index", encode(offsets.len(), offsets.into_iter())),
         ("timeindex", encode(times.len(), times.into_iter())),
-    ];
-    Ok(Intact { bytes, indexes })
+    ])
 }
 
 /// Completes the renames of a compaction, as startup does. Returns whether there was one.

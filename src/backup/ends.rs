@@ -7,6 +7,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde::{Deserialize, Serialize};
+
 use super::files::{Source, Version, version, version_at};
 use crate::broker::BACKUP_ENDS;
 use crate::storage::data_dir::{TOPICS, TopicUuid};
@@ -17,34 +19,36 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const RELEASE_TIME: Duration = Duration::from_millis(500);
 
 /// The extent of one log. The default is that of a partition that was added later.
-#[derive(Debug, Default, Clone, Copy)]
-pub(super) struct End {
-    pub(super) log_start: i64,
-    pub(super) offset: i64,
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct End {
+    pub(crate) log_start: i64,
+    pub(crate) offset: i64,
     /// The last segment, and its size.
-    pub(super) base: i64,
-    pub(super) bytes: u64,
+    pub(crate) base: i64,
+    pub(crate) bytes: u64,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct TopicEnds {
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TopicEnds {
     /// `None` if the topic's file has another id than the broker uses.
-    pub(super) id: Option<TopicUuid>,
-    pub(super) partitions: BTreeMap<u32, End>,
+    pub(crate) id: Option<TopicUuid>,
+    pub(crate) partitions: BTreeMap<u32, End>,
 }
 
 /// All logs in one turn of the broker.
-#[derive(Debug, Default)]
-pub(super) struct Ends {
-    version: Version,
-    pub(super) topics: BTreeMap<String, TopicEnds>,
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ends {
+    /// That of the file with the ends.
+    #[serde(skip)]
+    pub(crate) version: Version,
+    pub(crate) topics: BTreeMap<String, TopicEnds>,
     /// Topics, partition directories and journal files that the broker does not write to.
-    pub(super) whole: BTreeSet<String>,
+    pub(crate) whole: BTreeSet<String>,
 }
 
 impl Ends {
     /// Whether a partition directory or journal file is copied whole. The prefix keeps it apart from a topic of the same name.
-    pub(super) fn is_whole_path(&self, name: &str) -> bool {
+    pub(crate) fn is_whole_path(&self, name: &str) -> bool {
         self.whole.contains(&format!("./{name}"))
     }
 
@@ -80,13 +84,13 @@ impl Ends {
     }
 
     /// Whether the broker has left everything below these ends unchanged so far.
-    pub(super) fn still_hold(&self, root: &Path) -> bool {
+    pub(crate) fn still_hold(&self, root: &Path) -> bool {
         version_at(&root.join(BACKUP_ENDS)) == Some(self.version)
     }
 }
 
 /// The lock that makes the broker name the ends and pause its cleanup. Backups of one directory wait for each other here.
-pub(super) struct Request<'a> {
+pub(crate) struct Request<'a> {
     root: &'a Path,
     /// Without it, no broker responds.
     lock: Option<File>,
@@ -95,7 +99,7 @@ pub(super) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(super) fn new(root: &'a Path) -> Self {
+    pub(crate) fn new(root: &'a Path) -> Self {
         let mut request = Self {
             root,
             lock: None,
@@ -114,14 +118,14 @@ impl<'a> Request<'a> {
         self.stale = version_at(&self.root.join(BACKUP_ENDS));
     }
 
-    pub(super) fn renew(&mut self) {
+    pub(crate) fn renew(&mut self) {
         self.lock = None;
         thread::sleep(RELEASE_TIME);
         self.lock();
     }
 
     /// `None` if no broker is running, or it is idle, short of disk space or older than this program.
-    pub(super) fn response(&self, timeout: Duration) -> Option<Ends> {
+    pub(crate) fn response(&self, timeout: Duration) -> Option<Ends> {
         let deadline = Instant::now() + timeout;
         loop {
             let ends = Ends::read(self.root).filter(|ends| Some(ends.version) != self.stale);

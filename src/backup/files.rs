@@ -1,15 +1,21 @@
 //! Copies files with their mode, modification time and owner.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File, Metadata};
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{DirBuilderExt, DirEntryExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{
+    DirEntryExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown,
+};
 use std::path::{Path, PathBuf};
 
 use super::space::Reserve;
+use crate::dump::segment::bases;
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::PROPERTIES;
+use crate::storage::data_dir::last_backup::Kind;
+use crate::storage::names::segment_file;
 
 /// The names in a directory, with their inodes.
 pub(super) type Listing = BTreeMap<OsString, u64>;
@@ -50,7 +56,8 @@ pub(super) fn fingerprint(root: &Path) -> BTreeMap<PathBuf, Option<Version>> {
         let names = list(dir).unwrap_or_default().into_keys();
         names.map(|name| dir.join(name)).collect()
     };
-    let top = paths(root);
+    let mut top = paths(root);
+    top.retain(|path| !path.file_name().is_some_and(is_result));
     let below: Vec<_> = top.iter().flat_map(|dir| paths(dir)).collect();
     let with_version = |path: PathBuf| (path.clone(), version_at(&path));
     top.into_iter().chain(below).map(with_version).collect()
@@ -71,7 +78,7 @@ pub(super) fn retain(dir: &Path, is_kept: impl Fn(&OsString) -> bool) -> io::Res
 }
 
 /// An open file, which stays readable if the broker renames or removes it.
-pub(super) struct Source {
+pub(crate) struct Source {
     pub(super) file: File,
     /// From the time when it was opened.
     pub(super) metadata: Metadata,
@@ -85,10 +92,6 @@ impl Source {
             return Err(at(path)(ErrorKind::IsADirectory.into()));
         }
         Ok(Self { file, metadata })
-    }
-
-    pub(super) fn copy_to(&self, path: &Path, reserve: Reserve) -> io::Result<File> {
-        self.write_like(path, &self.file, reserve)
     }
 
     /// Makes `path` a hard link to `earlier`, if that is a copy of this file. Comparing the bytes keeps damage in an old copy out of the new one.
@@ -137,41 +140,69 @@ impl Source {
 }
 
 pub(super) fn set_attributes(copy: &File, original: &Metadata) -> io::Result<()> {
-    // Only root can give a file away, and some file systems have no owners or modes.
-    let _ = fchown(copy, Some(original.uid()), Some(original.gid()));
-    let _ = copy.set_permissions(original.permissions());
+    set_owner_and_mode(copy, original);
     copy.set_modified(original.modified()?)
 }
 
-/// Creates the directory `to` unless it exists, fills it, and gives it the attributes of `from`. It is private until then.
-pub(super) fn copy_dir(
-    from: &Path,
-    to: &Path,
-    fill: impl FnOnce() -> io::Result<()>,
-) -> io::Result<()> {
-    let original = from.metadata().map_err(at(from))?;
-    if !to.is_dir() {
-        DirBuilder::new().mode(0o700).create(to).map_err(at(to))?;
-    }
-    fill()?;
-    File::open(to)
-        .and_then(|copy| set_attributes(&copy, &original))
-        .map_err(at(to))
+pub(super) fn set_owner_and_mode(copy: &File, original: &Metadata) {
+    // Only root can give a file away, and some file systems have no owners or modes.
+    let _ = fchown(copy, Some(original.uid()), Some(original.gid()))
+        .or_else(|_| fchown(copy, None, Some(original.gid())));
+    let _ = copy.set_permissions(original.permissions());
 }
 
-/// Copies a file or directory if it exists. Follows symbolic links, and skips sockets and other special files.
-pub(super) fn copy_tree(from: &Path, to: &Path, reserve: Reserve) -> io::Result<()> {
-    match if_found(from.metadata()).map_err(at(from))? {
-        Some(found) if found.is_dir() => copy_dir(from, to, || {
-            list(from)?
-                .keys()
-                .try_for_each(|name| copy_tree(&from.join(name), &to.join(name), reserve))
-        }),
-        Some(found) if found.is_file() => if_found(Source::open(from))?
-            .map_or(Ok(()), |source| source.copy_to(to, reserve).map(drop)),
-        None if from.is_symlink() => Err(at(from)(io::Error::other("dangling symbolic link"))),
-        _ => Ok(()),
+/// Removes the access of other users than the owner and the group.
+pub(super) fn close_to_others(path: &Path) -> io::Result<()> {
+    let mode = path.metadata()?.mode();
+    fs::set_permissions(path, Permissions::from_mode(mode & !0o007))
+}
+
+/// Atomically replaces a file of the data directory `root`. It gets the owner and mode of broker.properties.
+pub(super) fn replace_file(root: &Path, name: &str, text: &str, syncs: bool) -> io::Result<()> {
+    let model = root.join(PROPERTIES).metadata().map_err(at(root))?;
+    let (path, new) = (root.join(name), root.join(format!("{name}.new")));
+    let replace = || {
+        if_found(fs::remove_file(&new))?;
+        let mut file = File::create_new(&new)?;
+        set_owner_and_mode(&file, &model);
+        file.write_all(text.as_bytes())?;
+        if syncs {
+            file.sync_data()?;
+        }
+        fs::rename(&new, &path)
+    };
+    replace()
+        .inspect_err(|_| drop(fs::remove_file(&new)))
+        .map_err(at(&path))
+}
+
+/// Whether a name in the data directory is that of a backup's result, which belongs to no copy.
+pub(super) fn is_result(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    let name = name.trim_end_matches(".new");
+    Kind::ALL.iter().any(|kind| kind.file_name() == name)
+}
+
+/// The base offset and the log of a partition's last segment.
+pub(super) fn last_segment(dir: &Path) -> io::Result<Option<(i64, PathBuf)>> {
+    let last = bases(&DiskFs, dir).map_err(at(dir))?.pop();
+    Ok(last.map(|base| (base, segment_file(dir, base, "log"))))
+}
+
+/// `root` and everything in it, by relative path. A directory precedes its contents.
+pub(super) fn tree(root: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
+    let (mut found, mut pending) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(path) = pending.pop() {
+        let full = root.join(&path);
+        let Some(metadata) = if_found(full.metadata()).map_err(at(&full))? else {
+            continue;
+        };
+        if metadata.is_dir() && path != Path::new("lost+found") {
+            pending.extend(list(&full)?.keys().rev().map(|name| path.join(name)));
+        }
+        found.push((path, metadata));
     }
+    Ok(found)
 }
 
 /// Makes a directory and all that is in it durable: with one call where the file system supports that, otherwise file by file.

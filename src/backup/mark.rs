@@ -5,11 +5,8 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 
-use super::files::Source;
-use super::space::Reserve;
-use crate::storage::data_dir::PROPERTIES;
+use super::files::replace_file;
 use crate::storage::data_dir::restore::BACKUP_MARK;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -17,13 +14,27 @@ pub(super) struct Mark {
     /// When the backup began, in UTC. It is unknown for a restored copy that had no mark.
     pub(super) time: Option<String>,
     pub(super) series: Option<Member>,
+    /// Whether the backup found damage.
+    #[serde(default)]
+    pub(super) is_damaged: bool,
+    /// `None` in a restored directory, and in the copies of 0.5.0.
+    pub(super) files: Option<Vec<Listed>>,
+}
+
+/// A file of a copy, by its relative path.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Listed {
+    pub(super) path: String,
+    pub(super) bytes: u64,
+    pub(super) crc32c: u32,
 }
 
 /// The place of a copy among those of `--keep`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Member {
-    /// Identifies the data directory.
+    /// The cluster id and the path of the data directory.
     pub(super) source: String,
+    pub(super) directory_id: Option<String>,
     /// Orders the copies, whatever the clock showed.
     pub(super) number: u64,
     /// The name that the copy was given. Under another name, it no longer belongs to the series.
@@ -36,19 +47,12 @@ impl Mark {
         serde_json::from_slice(&fs::read(copy.join(BACKUP_MARK)).ok()?).ok()
     }
 
-    /// The file gets the owner and mode of the files in `original`.
-    pub(super) fn write(&self, original: &Path, copy: &Path) -> io::Result<()> {
-        let text = serde_json::to_string(self)? + "\n";
-        let model = Source::open(&original.join(PROPERTIES))?;
-        model
-            .write_like(&copy.join(BACKUP_MARK), text.as_bytes(), Reserve(0))
-            .map(drop)
+    pub(super) fn text(&self) -> io::Result<String> {
+        Ok(serde_json::to_string(self)? + "\n")
     }
-}
 
-/// The current time in RFC 3339.
-pub(super) fn now() -> String {
-    let now = OffsetDateTime::now_utc();
-    let (hour, minute, second) = now.to_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}Z", now.date())
+    /// Replaces the mark of a complete copy.
+    pub(super) fn write(&self, copy: &Path) -> io::Result<()> {
+        replace_file(copy, BACKUP_MARK, &self.text()?, true)
+    }
 }

@@ -1,0 +1,331 @@
+//! Chooses the files of a data directory, and their lengths, as they were at one moment.
+//!
+//! A cut is one point in time if no file changed while it was taken, or if it stops at the ends that the broker named. Otherwise it is repeated
+//! until one of these holds. Whatever refers to records is taken before them, for a broker that names no ends.
+
+mod partition;
+
+use std::collections::HashMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, Metadata};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::ends::{Ends, Request};
+use super::files::{Source, Version, at, fingerprint, if_found, is_result, list};
+use crate::broker::{BACKUP_ENDS, is_internal};
+use crate::fs::disk::DiskFs;
+use crate::ordered::SharedSort;
+use crate::storage::data_dir::restore::BACKUP_MARK;
+use crate::storage::data_dir::{
+    CLEAN_SHUTDOWN, Found, JOURNAL, PROPERTIES, TOPICS, TopicFault, TopicUuid, derived_id,
+    parse_partition_dir, parse_properties,
+};
+
+/// In this order, the checkpoints cannot be those of an earlier topic of the same name.
+const BEFORE_PARTITIONS: [&str; 3] = [TOPICS, CHECKPOINTS[0], CHECKPOINTS[1]];
+pub(super) const CHECKPOINTS: [&str; 2] = ["recovery-point", "log-start-offset"];
+const SKIPPED: [&str; 5] = ["LOCK", "tmp", "lost+found", BACKUP_ENDS, BACKUP_MARK];
+
+/// How long each pass waits for the broker to name the ends.
+const RESPONSE_TIMEOUTS_MS: [u64; 4] = [200, 2000, 2000, 2000];
+
+/// How often a file outside the logs may shrink while it is stored.
+const FILE_ATTEMPTS: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// The last segment of a partition. In a cut without ends, it may end in an incomplete write.
+    ActiveLog,
+    SealedLog,
+    Other,
+}
+
+/// A file to store.
+pub(crate) struct CutFile<'a> {
+    /// Relative to the data directory.
+    pub(crate) path: &'a Path,
+    pub(crate) source: &'a Source,
+    /// Only so many bytes belong to the cut.
+    pub(crate) length: u64,
+    pub(crate) role: Role,
+}
+
+/// Stores the files of a cut. The broker pauses retention and compaction meanwhile.
+pub(crate) trait Target {
+    /// Begins a pass over the data directory.
+    fn begin(&mut self, _ends: Option<&Ends>) {}
+
+    /// Whether all of this version of a file is stored already. That must hold after it was passed to `store`.
+    fn has(&self, path: &Path, version: Version) -> bool;
+
+    /// Replaces what is stored under this path. Returns false if the file ended early: the broker deletes large files by truncating them.
+    fn store(&mut self, file: &CutFile<'_>) -> io::Result<bool>;
+}
+
+/// A file or directory of a cut.
+#[derive(Debug, Clone)]
+pub(crate) struct Entry {
+    /// Relative to the data directory.
+    pub(crate) path: PathBuf,
+    pub(crate) metadata: Metadata,
+}
+
+#[derive(Debug)]
+pub(crate) struct Cut {
+    pub(crate) time_ms: i64,
+    /// `None` if the broker is stopped or idle, or does not respond.
+    pub(crate) ends: Option<Ends>,
+    /// Sorted by path. The target must drop whatever else it has stored.
+    pub(crate) entries: Vec<Entry>,
+    /// False if files kept changing and no broker responded. Each partition is then from a moment of its own.
+    pub(crate) is_one_moment: bool,
+}
+
+/// Passes the files of the data directory `root` to `target`.
+pub(crate) fn take(root: &Path, target: &mut dyn Target) -> io::Result<Cut> {
+    let mut request = Request::new(root);
+    let (mut last, mut has_responded) = (None, false);
+    for timeout in RESPONSE_TIMEOUTS_MS.map(Duration::from_millis) {
+        let ends = request.response(timeout);
+        let time_ms = super::now_ms();
+        let before = ends.is_none().then(|| fingerprint(root));
+        let entries = Pass::run(root, target, ends.as_ref());
+        let is_one_moment = match &ends {
+            Some(ends) => ends.still_hold(root),
+            None => before == Some(fingerprint(root)),
+        };
+        let has_ends = ends.is_some();
+        let cut = entries.map(|entries| Cut {
+            time_ms,
+            ends,
+            entries,
+            is_one_moment,
+        });
+        if is_one_moment {
+            return cut;
+        }
+        last = Some(cut);
+        has_responded |= has_ends;
+        if has_ends || request.response(Duration::ZERO).is_none() {
+            request.renew();
+        }
+    }
+    last.transpose()?.filter(|_| !has_responded).ok_or_else(|| {
+        io::Error::other(
+            "the broker ended each pause for the copy early, because it restarted, ran short of disk space or had waited for 15 minutes; stop it, or copy to a faster disk",
+        )
+    })
+}
+
+type TopicState = Result<Option<Found>, TopicFault>;
+
+/// A topic's file at the beginning of a pass, and the directories of its partitions.
+struct Topic<'a> {
+    name: &'a str,
+    state: TopicState,
+    partitions: Vec<&'a OsString>,
+}
+
+/// One pass over the data directory.
+struct Pass<'a> {
+    root: &'a Path,
+    target: &'a mut dyn Target,
+    entries: Vec<Entry>,
+}
+
+impl<'a> Pass<'a> {
+    fn run(
+        root: &'a Path,
+        target: &'a mut dyn Target,
+        ends: Option<&Ends>,
+    ) -> io::Result<Vec<Entry>> {
+        target.begin(ends);
+        let mut pass = Self {
+            root,
+            target,
+            entries: Vec::new(),
+        };
+        // The segments have all records of a journal that is in use.
+        if ends.is_none_or(|ends| ends.is_whole_path(JOURNAL[0])) {
+            pass.add_journal()?;
+        }
+        // Listed first, because a topic's file is written before its directories.
+        let names = list(root)?;
+        let mut partitions: HashMap<_, Vec<_>> = HashMap::new();
+        for name in names.keys() {
+            if let Some(topic) = topic_of(root, name) {
+                partitions.entry(topic).or_default().push(name);
+            }
+        }
+        let mut topics = Vec::new();
+        for (name, partitions) in partitions {
+            let state = pass.read_topic(name)?;
+            topics.push(Topic {
+                name,
+                state,
+                partitions,
+            });
+        }
+        topics.order_by_key(|topic| (!is_internal(topic.name), topic.name));
+        for name in BEFORE_PARTITIONS {
+            pass.add_tree(Path::new(name))?;
+        }
+        for topic in &topics {
+            pass.add_topic(topic, ends)?;
+        }
+        let is_stopped = ends.is_none() && names.contains_key(OsStr::new(CLEAN_SHUTDOWN));
+        // Last, so that the format in broker.properties covers all records.
+        for name in list(root)?.keys() {
+            let mut handled = BEFORE_PARTITIONS.iter().chain(&JOURNAL).chain(&SKIPPED);
+            let is_handled = topic_of(root, name).is_some() || handled.any(|other| name == other);
+            if !is_handled && !is_result(name) && (name != CLEAN_SHUTDOWN || is_stopped) {
+                pass.add_tree(Path::new(name))?;
+            }
+        }
+        pass.entries
+            .order_by(|one, other| one.path.cmp(&other.path));
+        Ok(pass.entries)
+    }
+
+    fn read_topic(&self, topic: &str) -> io::Result<TopicState> {
+        let path = self.root.join(TOPICS).join(topic);
+        Found::read(&DiskFs, &path, topic).map_err(at(&path))
+    }
+
+    /// Leaves out a topic that was created after the ends were named, or is deleted before it is stored.
+    fn add_topic(&mut self, topic: &Topic<'_>, ends: Option<&Ends>) -> io::Result<()> {
+        let (root, first_entry) = (self.root, self.entries.len());
+        let ends = ends.filter(|ends| !ends.whole.contains(topic.name));
+        let named = ends.and_then(|ends| ends.topics.get(topic.name));
+        let is_new = match (&topic.state, named) {
+            (Ok(Some(Found::Topic(found))), Some(named)) => named
+                .id
+                .zip(found.id)
+                .is_some_and(|(named, found)| named != found),
+            (Ok(Some(Found::Topic(_))), None) => ends.is_some(),
+            _ => false,
+        };
+        let added = topic
+            .partitions
+            .iter()
+            .filter(|_| !is_new)
+            .try_for_each(|&name| {
+                let text = name.to_string_lossy();
+                let named = named.filter(|_| ends.is_some_and(|ends| !ends.is_whole_path(&text)));
+                let end = named
+                    .zip(parse_partition_dir(&text))
+                    .map(|(named, (_, number))| {
+                        named.partitions.get(&number).copied().unwrap_or_default()
+                    });
+                partition::add(self, Path::new(name), end)
+            });
+        let is_deleted = match (&topic.state, self.read_topic(topic.name)?) {
+            (Err(_), _) | (_, Err(_)) => false,
+            (Ok(Some(Found::Topic(before))), Ok(Some(Found::Topic(now)))) => {
+                before.id != now.id && now.id != Some(implicit_id(root, topic.name)?)
+            }
+            // Directories without a topic file are damage, which `verify` reports.
+            (Ok(None), Ok(None)) => topic
+                .partitions
+                .iter()
+                .all(|name| !root.join(name).exists()),
+            _ => true,
+        };
+        if !is_new && !is_deleted {
+            return added;
+        }
+        let file = Path::new(TOPICS).join(topic.name);
+        self.entries.truncate(first_entry);
+        self.entries.retain(|entry| entry.path != file);
+        Ok(())
+    }
+
+    /// Leaves out a journal that changes. Its copy could look damaged, and the broker that writes it has all its records in the segments.
+    fn add_journal(&mut self) -> io::Result<()> {
+        let paths = JOURNAL.map(|name| self.root.join(name));
+        let read = || -> io::Result<Vec<_>> {
+            let content = |path: &PathBuf| if_found(fs::read(path)).map_err(at(path));
+            paths.iter().map(content).collect()
+        };
+        let (before, first_entry) = (read()?, self.entries.len());
+        for name in JOURNAL {
+            self.add_file(Path::new(name))?;
+        }
+        if before != read()? {
+            self.entries.truncate(first_entry);
+        }
+        Ok(())
+    }
+
+    /// Adds a file or directory if it exists. Follows symbolic links, and skips sockets and other special files.
+    fn add_tree(&mut self, path: &Path) -> io::Result<()> {
+        let full = self.root.join(path);
+        match if_found(full.metadata()).map_err(at(&full))? {
+            Some(found) if found.is_dir() => {
+                self.add_entry(path, found);
+                list(&full)?
+                    .keys()
+                    .try_for_each(|name| self.add_tree(&path.join(name)))
+            }
+            Some(found) if found.is_file() => self.add_file(path),
+            None if full.is_symlink() => Err(at(&full)(io::Error::other("dangling symbolic link"))),
+            _ => Ok(()),
+        }
+    }
+
+    fn add_file(&mut self, path: &Path) -> io::Result<()> {
+        let full = self.root.join(path);
+        for _ in 0..FILE_ATTEMPTS {
+            let Some(source) = if_found(Source::open(&full))? else {
+                return Ok(());
+            };
+            let file = CutFile {
+                path,
+                source: &source,
+                length: source.metadata.len(),
+                role: Role::Other,
+            };
+            if self.store(&file)? {
+                return Ok(());
+            }
+        }
+        Err(at(&full)(io::Error::other(
+            "it keeps shrinking while it is read",
+        )))
+    }
+
+    /// See [`Target::store`].
+    fn store(&mut self, file: &CutFile<'_>) -> io::Result<bool> {
+        let is_stored = self.target.store(file)?;
+        if is_stored {
+            self.add_entry(file.path, file.source.metadata.clone());
+        }
+        Ok(is_stored)
+    }
+
+    fn add_entry(&mut self, path: &Path, metadata: Metadata) {
+        let path = path.to_owned();
+        self.entries.push(Entry { path, metadata });
+    }
+}
+
+/// The topic, if this is the directory of a partition.
+pub(super) fn topic_of<'n>(root: &Path, name: &'n OsString) -> Option<&'n str> {
+    let (topic, _) = parse_partition_dir(name.to_str()?)?;
+    (!root.join(name).is_file()).then_some(topic)
+}
+
+/// The id of a topic whose file has none. It is written there at the next change of a setting.
+fn implicit_id(root: &Path, topic: &str) -> io::Result<TopicUuid> {
+    Ok(derived_id(&cluster_id(root)?, topic))
+}
+
+pub(super) fn cluster_id(root: &Path) -> io::Result<String> {
+    let path = root.join(PROPERTIES);
+    let text = fs::read_to_string(&path).map_err(at(&path))?;
+    let identity =
+        parse_properties(&text).map_err(|fault| at(&path)(io::Error::other(fault.to_string())))?;
+    Ok(identity.cluster_id)
+}

@@ -1,0 +1,182 @@
+//! Turns the stored files of a cut into a data directory, and verifies it.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs::{self, File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use super::cut::{CHECKPOINTS, topic_of};
+use super::ends::{End, Ends};
+use super::files::{Source, at, last_segment, list, set_owner_and_mode, tree};
+use super::space::Reserve;
+use super::{Console, now_ms, verify};
+use crate::api::counted;
+use crate::dump::directory::{Finding, Totals};
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::restore::Restored;
+use crate::storage::data_dir::settings::StoredSettings;
+use crate::storage::data_dir::{
+    CLEAN_SHUTDOWN, Checkpoints, PROPERTIES, TOPICS, partition_dir_name, read_checkpoint,
+};
+use crate::storage::journal::Contents;
+use crate::storage::recovery::copy::{finish_compaction, intact_indexes};
+use crate::storage::{Error, FsyncPolicy, Log, LogConfig, LogContext, StartFrom};
+
+/// Returns what was checked, and the damage that remains.
+pub(super) fn finish(
+    root: &Path,
+    ends: Option<&Ends>,
+    console: Console,
+) -> io::Result<(Totals, Vec<Finding>)> {
+    let originals = make_writable(root)?;
+    for name in list(root)?.keys() {
+        if topic_of(root, name).is_some() {
+            finish_compaction(&DiskFs, &root.join(name)).map_err(io::Error::other)?;
+            index_last_segment(&root.join(name))?;
+        }
+    }
+    if let Some(ends) = ends {
+        rewind_checkpoints(root, ends)?;
+    }
+    let (mut totals, mut findings) = check(root)?;
+    let may_have_crashed = ends.is_none() && !root.join(CLEAN_SHUTDOWN).exists();
+    if may_have_crashed && !findings.is_empty() {
+        let damage = recover(root, findings, console).map_err(io::Error::other)?;
+        (totals, findings) = check(root)?;
+        // Startup continues after some losses, so that the files no longer show them.
+        if findings.is_empty() {
+            totals.damaged = damage.len() as u64;
+            findings = damage;
+        }
+    }
+    totals.damaged += verify::check_settings_and_journal(root, console.warn)?;
+    restore_attributes(root, &originals)?;
+    Ok((totals, findings))
+}
+
+fn check(root: &Path) -> io::Result<(Totals, Vec<Finding>)> {
+    let mut findings = Vec::new();
+    let mut collect = |finding: &Finding| {
+        findings.push(finding.clone());
+        Ok(())
+    };
+    let totals =
+        crate::dump::directory::check(&DiskFs, root, &verify::config_faults, &|| {}, &mut collect);
+    Ok((totals.map_err(io::Error::other)?, findings))
+}
+
+fn index_last_segment(dir: &Path) -> io::Result<()> {
+    let Some((base, path)) = last_segment(dir)? else {
+        return Ok(());
+    };
+    let log = Source::open(&path)?;
+    for (suffix, content) in intact_indexes(&DiskFs, &path, base).map_err(at(&path))? {
+        log.write_like(&path.with_extension(suffix), content.as_slice(), Reserve(0))?;
+    }
+    Ok(())
+}
+
+/// Opens the partitions that have findings, as a start after a crash does. Returns the findings of those that it calls damaged too.
+fn recover(root: &Path, findings: Vec<Finding>, console: Console) -> Result<Vec<Finding>, Error> {
+    // A replay would remove the evidence.
+    if Contents::read(&DiskFs, root)?.has_synced_damage() {
+        return Ok(findings);
+    }
+    // The policy decides which losses a power cut explains.
+    let fsync = match StoredSettings::read(&DiskFs, root) {
+        Ok(Some(settings)) if settings.syncs_always => FsyncPolicy::Always,
+        _ => FsyncPolicy::Never,
+    };
+    let checkpoints = Rc::new(Checkpoints::load(DiskFs, root));
+    checkpoints.mark_lost_recovery_points()?;
+    let context = Rc::new(LogContext::new(DiskFs, fsync, checkpoints));
+    // Protects the segments that are shared with other copies.
+    context.restored.replace(Some(Restored::default()));
+    let mut damage = Vec::new();
+    for group in findings.chunk_by(|one, other| place(one) == place(other)) {
+        let Some((topic, partition)) = group.first().and_then(place) else {
+            continue;
+        };
+        let (config, start) = (LogConfig::default(), StartFrom { is_clean: false });
+        let opened = Log::open(&context, root, topic, partition, config, start, now_ms());
+        match opened.map(|(log, report)| (log.is_damaged(), report)) {
+            Ok((false, report)) if report.torn_bytes > 0 || report.damaged > 0 => {
+                (console.warn)(&format!(
+                    "{topic}/{partition} was recovered as after a crash, without {} of incomplete writes",
+                    counted(report.torn_bytes, "byte")
+                ));
+            }
+            Ok((false, _)) => {}
+            Ok((true, _)) | Err(_) => damage.extend_from_slice(group),
+        }
+        let dir = root.join(partition_dir_name(topic, partition));
+        if dir.is_dir() {
+            index_last_segment(&dir).map_err(Error::io("indexing", &dir))?;
+        }
+    }
+    Ok(damage)
+}
+
+fn place(finding: &Finding) -> Option<(&str, u32)> {
+    finding.topic.as_deref().zip(finding.partition)
+}
+
+/// Takes the recovery points and log start offsets of the copy back to the named ends.
+fn rewind_checkpoints(root: &Path, ends: &Ends) -> io::Result<()> {
+    let checkpoints = Checkpoints::load(DiskFs, root);
+    let mut topics = BTreeSet::new();
+    for name in CHECKPOINTS {
+        let offsets = read_checkpoint(&DiskFs, &root.join(name)).map_err(io::Error::other)?;
+        topics.extend(offsets.into_keys());
+    }
+    for topic in topics.difference(&ends.whole) {
+        let is_copied = root.join(TOPICS).join(topic).exists();
+        let named = ends.topics.get(topic).filter(|_| is_copied);
+        let rewind = |(&number, end): (&u32, &End)| {
+            let point = checkpoints.recovery_line(topic, number);
+            let start = checkpoints.log_start(topic, number).min(end.log_start);
+            (number, point.map(|point| point.min(end.offset)), start)
+        };
+        let partitions = named.iter().flat_map(|named| &named.partitions);
+        let lines: Vec<_> = partitions.map(rewind).collect();
+        checkpoints.remove_partitions(topic, 0);
+        for (number, point, start) in lines {
+            if let Some(point) = point {
+                checkpoints.set_recovery_point(topic, number, point);
+            }
+            if start > 0 {
+                checkpoints.set_log_start(topic, number, start);
+            }
+        }
+    }
+    checkpoints
+        .write_recovery_point()
+        .and_then(|()| checkpoints.write_log_start())
+        .map_err(io::Error::other)
+}
+
+/// Lifts the write protection that backups often have. Returns the attributes of all files from before.
+fn make_writable(root: &Path) -> io::Result<HashMap<PathBuf, Metadata>> {
+    let files = tree(root)?;
+    for (path, found) in files.iter().filter(|(_, found)| found.mode() & 0o200 == 0) {
+        let path = root.join(path);
+        fs::set_permissions(&path, Permissions::from_mode(found.mode() | 0o200))
+            .map_err(at(&path))?;
+    }
+    Ok(files.into_iter().collect())
+}
+
+/// Gives replaced files their former owner and mode, and new ones those of broker.properties. Directories stay writable.
+fn restore_attributes(root: &Path, originals: &HashMap<PathBuf, Metadata>) -> io::Result<()> {
+    let access = |file: &Metadata| (file.uid(), file.gid(), file.mode());
+    for (path, found) in tree(root)?.iter().filter(|(_, found)| found.is_file()) {
+        let model = originals.get(path).or(originals.get(Path::new(PROPERTIES)));
+        if let Some(model) = model.filter(|model| access(model) != access(found)) {
+            let path = root.join(path);
+            set_owner_and_mode(&File::open(&path).map_err(at(&path))?, model);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,142 @@
+//! A backup into a directory: one copy, or the next of a series.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use super::files::at;
+use super::mark::{Mark, Member};
+use super::partial::{self, Partial};
+use super::series::Series;
+use super::space::Reserve;
+use super::{
+    Console, already_exists, check_data_directory, check_outside, contents, directory, format_time,
+    now_ms, result, verify,
+};
+use crate::dump::directory::Totals;
+use crate::fs::Fs;
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+
+pub(crate) struct Backup<'a> {
+    pub(crate) dir: &'a Path,
+    /// The directory to create; with `keep`, the one that holds the series.
+    pub(crate) copy: &'a Path,
+    pub(crate) keep: Option<u16>,
+    pub(crate) min_free_bytes: Option<u64>,
+    pub(crate) allow_damage: bool,
+    pub(crate) console: Console,
+}
+
+impl Backup<'_> {
+    /// Makes the copy and records the result. Returns the number of damaged places that `allow_damage` accepted.
+    pub(crate) fn run(&self) -> io::Result<u64> {
+        check_data_directory(self.dir)?;
+        check_outside(self.copy, self.dir)?;
+        if self.keep.is_none() && self.copy.symlink_metadata().is_ok() {
+            return Err(already_exists(self.copy));
+        }
+        let time_ms = now_ms();
+        let outcome = self.back_up();
+        let name = format!(
+            "the backup of {} to {}",
+            format_time(time_ms),
+            self.copy.display()
+        );
+        let problem = match &outcome {
+            Ok(0) => None,
+            Ok(_) => Some(format!(
+                "{name} found damage; `mini-broker verify DIR` lists it"
+            )),
+            Err(error) => Some(format!("{name} failed: {error}")),
+        };
+        let last = LastBackup {
+            good_ms: problem.is_none().then_some(time_ms),
+            problem,
+            due_ms: None,
+        };
+        if let Err(error) = result::record(self.dir, Kind::Single, last) {
+            (self.console.warn)(&format!(
+                "`mini-broker status` will not show this backup, because its result cannot be recorded: {error}"
+            ));
+        }
+        outcome
+    }
+
+    fn back_up(&self) -> io::Result<u64> {
+        let Some(keep) = self.keep else {
+            return self.create(self.copy, format_time(now_ms()), None, None);
+        };
+        let series = Series::open(self.dir, self.copy, self.console)?;
+        let time = format_time(now_ms());
+        let member = series.next(&time);
+        let copy = self.copy.join(&member.name);
+        let damaged = self.create(&copy, time, Some(member), series.newest())?;
+        if damaged == 0 {
+            series.prune(usize::from(keep) - 1)?;
+        }
+        Ok(damaged)
+    }
+
+    fn create(
+        &self,
+        copy: &Path,
+        time: String,
+        series: Option<Member>,
+        previous: Option<&Path>,
+    ) -> io::Result<u64> {
+        if let Some(parent) = copy.parent() {
+            fs::create_dir_all(parent).map_err(at(parent))?;
+        }
+        let mark = Mark {
+            time: Some(time),
+            series,
+            ..Mark::default()
+        };
+        let path = copy.with_added_extension(partial::EXTENSION);
+        let partial = Partial::create(&path, &mark, self.console)?;
+        let totals = self
+            .fill(&partial, mark, previous)
+            .map_err(|error| io::Error::other(format!("no backup was made: {error}")))?;
+        partial
+            .publish(|path| fs::rename(path, copy))
+            .and_then(|()| DiskFs.sync_dir(&copy.join("..")))
+            .map_err(at(copy))?;
+        (self.console.print)(&verify::summary(copy, &totals));
+        if totals.damaged == 0 {
+            (self.console.print)(&format!("the backup is complete: {}", copy.display()));
+        } else {
+            (self.console.warn)(&format!(
+                "the backup is damaged, and no older copy was deleted: {}",
+                copy.display()
+            ));
+        }
+        Ok(totals.damaged)
+    }
+
+    fn fill(
+        &self,
+        partial: &Partial,
+        mut mark: Mark,
+        previous: Option<&Path>,
+    ) -> io::Result<Totals> {
+        let path = partial.path();
+        let reserve = self
+            .min_free_bytes
+            .map_or_else(|| Reserve::for_backup(self.dir, path), Reserve);
+        // The original may be a copy itself.
+        let differences = contents::differences(self.dir, self.console.warn)?;
+        let ends = directory::copy(self.dir, path, previous, reserve, self.console)?;
+        let totals = partial.finish(ends.as_ref(), &differences)?;
+        if totals.damaged > 0 && !self.allow_damage {
+            return Err(io::Error::other(format!(
+                "the copy is damaged: run `mini-broker repair` on {}, or add --allow-damage to back up what is left",
+                self.dir.display()
+            )));
+        }
+        mark.is_damaged = totals.damaged > 0;
+        mark.files = Some(contents::of(path)?);
+        partial.seal(&mark, Some(self.dir))?;
+        Ok(totals)
+    }
+}

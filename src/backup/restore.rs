@@ -1,0 +1,225 @@
+//! Makes a data directory from a backup.
+//!
+//! The data directory may be a mount point, so the copy is made inside it and then moved up. No broker starts while [`RESTORE_PARTIAL`] exists.
+
+use std::fs::{self, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::path::Path;
+
+use super::ends::Ends;
+use super::files::{at, close_to_others, if_found, list, retain, set_attributes};
+use super::mark::Mark;
+use super::partial::{self, Partial};
+use super::space::Reserve;
+use super::{Console, check_outside, contents, directory, is_data_directory, refusal, verify};
+use crate::dump::directory::{Finding, Totals};
+use crate::fs::Fs;
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::TOPICS;
+use crate::storage::data_dir::restore::RESTORE_PARTIAL;
+use crate::storage::data_dir::settings::StoredSettings;
+use crate::text::printable;
+
+const ADVICE: &str = "\
+Stop these clients before you start the broker, and start them again afterwards:
+  - producers that use schemas or transactions: the broker may not know their ids
+  - Kafka consumers that assign partitions themselves: they may skip new records
+  - stream processors and mirrors: their own state is ahead of the topics, so reset it
+Members of consumer groups rejoin by themselves. Groups and queues repeat the work done since the backup.
+Users, passwords and ACLs are also those of the backup.";
+
+const NO_SETTINGS: &str = "\
+This copy does not record the settings of its broker. Start the new broker with the same --config flags and variables: \
+without them, retention deletes records after 7 days, except in topics with a retention.ms of their own.";
+
+/// Describes the files of a cut that were stored for a restore.
+pub(crate) struct Staged {
+    pub(crate) time: Option<String>,
+    pub(crate) ends: Option<Ends>,
+}
+
+/// Stores the files of a cut in the given directory.
+type Download<'a> = &'a mut dyn FnMut(&Path) -> io::Result<Staged>;
+
+pub(crate) struct Restore<'a> {
+    /// The data directory, which must be missing or empty.
+    pub(crate) dir: &'a Path,
+    pub(crate) allow_damage: bool,
+    pub(crate) console: Console,
+}
+
+impl Restore<'_> {
+    /// Returns the number of damaged places that `allow_damage` accepted.
+    pub(crate) fn run(&self, download: Download<'_>) -> io::Result<u64> {
+        self.restore(None, download)
+    }
+
+    /// As [`Self::run`], for a copy in a directory.
+    pub(crate) fn run_from(&self, copy: &Path) -> io::Result<u64> {
+        check_copy(copy)?;
+        check_outside(self.dir, copy)?;
+        self.restore(Some(copy), &mut |staged| {
+            Ok(Staged {
+                time: Mark::read(copy).and_then(|mark| mark.time),
+                ends: directory::copy(copy, staged, None, Reserve(0), self.console)?,
+            })
+        })
+    }
+
+    fn restore(&self, copy: Option<&Path>, download: Download<'_>) -> io::Result<u64> {
+        let dir = self.dir;
+        let existing = if_found(dir.metadata()).map_err(at(dir))?;
+        if existing.as_ref().is_some_and(|found| !found.is_dir()) {
+            return Err(refusal(dir, "is not a directory; choose another name"));
+        }
+        fs::create_dir_all(dir).map_err(at(dir))?;
+        let result = self.fill(existing.as_ref(), copy, download);
+        if result.is_err() && existing.is_none() {
+            // Removes it only if it is empty.
+            let _ = fs::remove_dir(dir);
+        }
+        result
+    }
+
+    /// `existing` describes the directory if it was there before. Its owner gets the files, unless that is root.
+    fn fill(
+        &self,
+        existing: Option<&Metadata>,
+        copy: Option<&Path>,
+        download: Download<'_>,
+    ) -> io::Result<u64> {
+        let dir = self.dir;
+        let lock = partial::lock(dir)?;
+        if !is_empty(dir)? {
+            return Err(refusal(
+                dir,
+                "is not empty; move its files away, or choose a new directory or volume",
+            ));
+        }
+        let mut mark = Mark::default();
+        let partial = Partial::create(&dir.join(RESTORE_PARTIAL), &mark, self.console)?;
+        let staged = download(partial.path())?;
+        let differences: Vec<Finding> = match copy {
+            Some(copy) => contents::differences(copy, self.console.warn)?,
+            None => Vec::new(),
+        };
+        let totals = partial.finish(staged.ends.as_ref(), &differences)?;
+        if totals.damaged > 0 && !self.allow_damage {
+            return Err(io::Error::other(
+                "the copy is damaged or incomplete: fetch it again, choose another, or add --allow-damage to restore what is left",
+            ));
+        }
+        mark.time = staged.time;
+        partial.seal(&mark, copy)?;
+        partial
+            .publish(|staged| {
+                make_usable(staged, existing.filter(|dir| dir.uid() != 0))?;
+                if existing.is_none() && copy.is_some() {
+                    set_attributes(&lock, &staged.metadata()?)?;
+                }
+                // Some of the files must not pass for a data directory.
+                move_up(staged, dir)
+                    .or_else(|error| retain(dir, |name| name == "lost+found").and(Err(error)))
+            })
+            .map_err(at(dir))?;
+        // In a directory of another owner, such as a mount point, the broker itself may count among the other users.
+        let owner = |path: &Path| path.metadata().ok().map(|found| found.uid());
+        if partial::is_secured(dir) && owner(dir) == owner(&dir.join(TOPICS)) {
+            // Sealing has warned if the file system has no modes.
+            let _ = close_to_others(dir);
+        }
+        if existing.is_none() {
+            DiskFs.sync_dir(&dir.join("..")).map_err(at(dir))?;
+        }
+        self.report(&totals, mark.time);
+        Ok(totals.damaged)
+    }
+
+    fn report(&self, totals: &Totals, time: Option<String>) {
+        let Console { print, warn, .. } = self.console;
+        let dir = self.dir.display();
+        let time = time.map_or_else(String::new, |time| format!(" of {time}"));
+        print(&verify::summary(self.dir, totals));
+        print(&format!("restored the backup{time} to {dir}"));
+        match StoredSettings::read(&DiskFs, self.dir) {
+            Ok(Some(settings)) => {
+                let flags = settings.flags();
+                if !flags.is_empty() {
+                    print(
+                        "\nThe original broker had these settings. Give them to the new one too:",
+                    );
+                }
+                for flag in flags {
+                    print(&format!(
+                        "  {}",
+                        String::from_utf8_lossy(&printable(flag.as_bytes()))
+                    ));
+                }
+            }
+            _ => warn(NO_SETTINGS),
+        }
+        print(&format!("\n{ADVICE}"));
+        if totals.damaged > 0 {
+            warn(&format!(
+                "the restored directory is damaged: run `mini-broker repair` on {dir} before you start the broker"
+            ));
+        }
+    }
+}
+
+/// Whether a restore may fill this directory, which need not exist.
+pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
+    let names = if_found(list(dir))?.unwrap_or_default();
+    Ok(names
+        .keys()
+        .all(|name| name == "lost+found" || name == RESTORE_PARTIAL))
+}
+
+fn check_copy(copy: &Path) -> io::Result<()> {
+    let is_partial = |path: &Path| path.extension() == Some(partial::EXTENSION.as_ref());
+    let real = copy.canonicalize().map_err(at(copy))?;
+    if is_partial(&real) || real.join(RESTORE_PARTIAL).exists() {
+        return Err(refusal(copy, "was never completed; choose another copy"));
+    }
+    if is_data_directory(copy)? {
+        return Ok(());
+    }
+    let mut inside = list(copy)?.into_keys().map(|name| copy.join(name));
+    let reason =
+        match inside.rfind(|path| !is_partial(path) && is_data_directory(path).unwrap_or(false)) {
+            Some(copy) => format!(
+                "is a directory of copies; name one, such as {}",
+                copy.display()
+            ),
+            None => "has no broker.properties; give a copy of a data directory".to_owned(),
+        };
+    Err(refusal(copy, &reason))
+}
+
+fn move_up(staged: &Path, dir: &Path) -> io::Result<()> {
+    for name in list(staged)?.keys() {
+        fs::rename(staged.join(name), dir.join(name))?;
+    }
+    DiskFs.sync_dir(dir)?;
+    fs::remove_dir(staged)?;
+    DiskFs.sync_dir(dir)
+}
+
+/// Makes a tree writable, since backups are often write-protected, and gives it the owner of `model`.
+fn make_usable(path: &Path, model: Option<&Metadata>) -> io::Result<()> {
+    let found = path.symlink_metadata()?;
+    if found.mode() & 0o200 == 0 {
+        fs::set_permissions(path, Permissions::from_mode(found.mode() | 0o200))?;
+    }
+    if found.is_dir() {
+        for name in list(path)?.keys() {
+            make_usable(&path.join(name), model)?;
+        }
+    }
+    if let Some(model) = model {
+        // Only root can give a file away.
+        let _ = lchown(path, Some(model.uid()), Some(model.gid()));
+    }
+    Ok(())
+}
