@@ -3,6 +3,7 @@
 //! A topic's own value comes first, then the broker-wide one (`defaults.rs`), then that of the table.
 
 mod defaults;
+mod inherited;
 mod table;
 mod value;
 
@@ -19,6 +20,7 @@ use crate::storage::{CleanupPolicy, LogConfig, TimestampType};
 
 pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
 pub(super) use defaults::{GroupDefaults, GroupOverrides, set_group_config};
+pub(crate) use inherited::{Difference, Startup};
 pub use table::Config;
 use table::{Entry, NO_CLEANUP, Scope, TABLE};
 pub(super) use value::OffsetReset;

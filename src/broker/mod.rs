@@ -27,6 +27,7 @@ mod groups;
 mod health;
 #[cfg(test)]
 mod invariants;
+mod last_backup;
 mod leader_epochs;
 mod partition;
 mod partitioner;
@@ -40,6 +41,7 @@ mod start;
 mod state_topics;
 mod stats;
 mod store;
+mod stored_settings;
 mod time;
 mod topics;
 mod transactions;
@@ -82,6 +84,7 @@ pub(crate) use refusals::{Refusal, RefusalKind, Subject};
 pub use registry::is_internal;
 pub(crate) use security::store as policy_store;
 pub use start::KEEPS_ALL;
+pub(crate) use stored_settings::Purpose;
 pub(crate) use topics::preview::Preview;
 #[cfg(feature = "cli")]
 pub(crate) use upkeep::backup::BACKUP_ENDS;

@@ -57,6 +57,16 @@ impl<F: Fs> Store<F> {
         Ok(())
     }
 
+    /// Stores what a copy needs to know of its original.
+    fn describe_directory(&mut self) -> Result<(), Error> {
+        if self.data_dir.is_read_only() {
+            return Ok(());
+        }
+        let topics = self.topics.len() + self.unserved.len();
+        let id = self.data_dir.ensure_id(topics > 0);
+        self.store_settings().and(id)
+    }
+
     /// The time of the latest restore, from which the expiry of groups counts at the earliest.
     pub(super) fn restored_ms(&self) -> i64 {
         self.context
@@ -142,6 +152,10 @@ impl<F: Fs> Store<F> {
 impl<F: Fs> Broker<F> {
     /// The last step of startup. If this is a first start, the coordinator has already removed the stored members and aborted the open transactions.
     pub(super) fn finish_restore(&mut self, now: Now) -> Result<(), Error> {
+        let described = self.store.describe_directory();
+        if let Err(error) = &described {
+            log::warn!("backups may lack the broker's settings or the directory's id: {error}");
+        }
         if self.store.is_restoring && !self.store.data_dir.is_read_only() {
             let restored = Restored {
                 time_ms: now.wall_ms,
@@ -153,18 +167,27 @@ impl<F: Fs> Broker<F> {
                 "first start on a restored backup: members of groups must rejoin, the expiry of groups restarts, and new schema ids begin at {}",
                 restored.schema_id_floor
             );
-            if let Err(cause) = self.store_restored(&restored, now) {
+            if let Err(cause) = self.store_restored(&restored, described, now) {
                 log::warn!("the next start also counts as the first after the restore: {cause}");
             }
             self.store.context.restored.replace(Some(restored));
         }
-        if let Some(warning) = self.store.retention_hold_warning(now) {
+        let hold = self.store.retention_hold_warning(now);
+        for warning in hold
+            .into_iter()
+            .chain(self.store.restored_settings_warning(now))
+        {
             log::warn!("{warning}");
         }
         Ok(())
     }
 
-    fn store_restored(&mut self, restored: &Restored, now: Now) -> Result<(), String> {
+    fn store_restored(
+        &mut self,
+        restored: &Restored,
+        described: Result<(), Error>,
+        now: Now,
+    ) -> Result<(), String> {
         self.coordinator()
             .sync_members(now)
             .and_then(|()| self.coordinator().sync_transactions(now))
@@ -175,9 +198,8 @@ impl<F: Fs> Broker<F> {
         if let Some(topic) = self.store.unserved.keys().next() {
             return Err(format!("topic {topic} could not be opened"));
         }
-        self.store
-            .data_dir
-            .complete_restore(restored)
+        described
+            .and_then(|()| self.store.data_dir.complete_restore(restored))
             .map_err(|error| error.to_string())
     }
 }

@@ -19,6 +19,7 @@ use crate::broker::registry::Topics;
 use crate::broker::security::Security;
 use crate::broker::stats::Stats;
 use crate::broker::store::Store;
+use crate::broker::stored_settings::SettingsState;
 use crate::broker::transactions::Transactions;
 use crate::broker::upkeep::backup::Backup;
 use crate::broker::upkeep::compaction::Cleaner;
@@ -28,7 +29,7 @@ use crate::broker::upkeep::retention::Retention;
 use crate::broker::write::admission::{Ownership, Space};
 use crate::broker::write::durability::Durability;
 use crate::broker::write::journal::Journaling;
-use crate::broker::{Broker, Settings, errors, is_internal};
+use crate::broker::{Broker, Purpose, Settings, errors, is_internal};
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::ordered::CollectTree;
@@ -46,6 +47,16 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// One line for the operator that says what to do.
     pub fn open(
+        fs: F,
+        settings: Settings,
+        clock: &dyn Clock,
+        bind: impl FnOnce() -> Result<(), String>,
+    ) -> Result<Self, String> {
+        Self::open_for(Purpose::Serve, fs, settings, clock, bind)
+    }
+
+    pub(crate) fn open_for(
+        purpose: Purpose,
         fs: F,
         settings: Settings,
         clock: &dyn Clock,
@@ -96,6 +107,7 @@ impl<F: Fs> Broker<F> {
             cleaner: Cleaner::new(),
             backup: Backup::default(),
             is_restoring: false,
+            stored_settings: SettingsState::new(purpose),
             snapshots: SnapshotQueue::default(),
             removals: Removals::new(loaded.unfinished),
             making: VecDeque::new(),
@@ -105,8 +117,7 @@ impl<F: Fs> Broker<F> {
             stats: Stats::since(started),
         };
         store.open_all(&loaded.topics, StartFrom { is_clean }, clock)?;
-        let mut unserved = loaded.unserved.iter();
-        unserved.try_for_each(|(topic, error)| store.leave_unserved(topic, error))?;
+        store.leave_all_unserved(&loaded.unserved)?;
         store.unserved.extend(loaded.unread);
         store.mark_damaged(&loaded.lost, &replayed);
         store.durability.journal_due = replayed.needs_space.then_some(started.mono);
@@ -224,6 +235,7 @@ impl<F: Fs> Store<F> {
         self.remove_backup_ends();
         self.load_restored(clock.now())
             .map_err(|error| error.to_string())?;
+        self.load_settings(clock.now())?;
         let damaged = self.stats.corrupt_records;
         for is_last in [self.data_dir.is_read_only(), true] {
             for file in files {
@@ -295,6 +307,12 @@ impl<F: Fs> Store<F> {
         }
         self.register_topic(file, overrides, logs, now);
         Ok(())
+    }
+
+    fn leave_all_unserved(&mut self, topics: &[(String, Error)]) -> Result<(), String> {
+        topics
+            .iter()
+            .try_for_each(|(topic, error)| self.leave_unserved(topic, error))
     }
 
     /// A topic cannot be opened: the others are served.

@@ -212,6 +212,7 @@ impl<F: Fs> Broker<F> {
             ("schema_id_conflicts", small(stats.schema_id_conflicts)),
             ("records_produced_total", produced.records_in),
             ("bytes_produced_total", produced.bytes_in),
+            ("last_backup_ms", store.last_backup_ms()),
         ])
     }
 }

@@ -55,6 +55,7 @@ pub(super) struct Store<F: Fs> {
     pub(super) backup: super::upkeep::backup::Backup,
     /// Whether the members and open transactions on disk are still those of a backup.
     pub(super) is_restoring: bool,
+    pub(super) stored_settings: super::stored_settings::SettingsState,
     pub(super) snapshots: super::upkeep::producers::SnapshotQueue,
     pub(super) space: Space,
     pub(super) write_failures: super::health::WriteFailures,

@@ -29,6 +29,11 @@ impl<F: Fs> Broker<F> {
             ("directory_mode", self.directory_mode_warning()),
             ("disk_space", self.store.disk_space_warning()),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
+            ("backup", self.store.backup_warning(now)),
+            (
+                "restored_settings",
+                self.store.restored_settings_warning(now),
+            ),
             ("retention_total", self.store.total_limit_warning()),
             ("retention_hold", self.store.retention_hold_warning(now)),
             (

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, Payload, Request, Response, Run, Target, counted};
-use crate::broker::{Broker, Outcome, Settings};
+use crate::broker::{Broker, Outcome, Purpose, Settings};
 use crate::client::wire::Connection;
 use crate::client::{Endpoint, Error, Message};
 use crate::clock::{Clock, SystemClock};
@@ -162,7 +162,13 @@ impl<'t> Offline<'t> {
     fn new(data_dir: &Path, topic: &'t str, partition: Option<u32>) -> Result<Self, Failure> {
         write_as_owner(data_dir)?;
         let clock = SystemClock::new();
-        let broker = Broker::open(DiskFs, Settings::new(data_dir), &clock, || Ok(()));
+        let broker = Broker::open_for(
+            Purpose::Import,
+            DiskFs,
+            Settings::new(data_dir),
+            &clock,
+            || Ok(()),
+        );
         Ok(Self {
             broker: broker.map_err(|words| {
                 Failure::Failed(format!(

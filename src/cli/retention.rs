@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::api::counted;
-use crate::broker::configs::{Defaults, InForce, Overrides};
+use crate::broker::configs::{Defaults, InForce, Overrides, Startup};
 use crate::broker::{KEEPS_ALL, is_internal};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{RETENTION_TOTAL_BYTES, parse_config};
@@ -73,11 +73,16 @@ struct Line {
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_data_directory(&args.dir)?;
     let flags = Overrides::of_broker(borrowed(&args.config)).map_err(|e| failed(e.message))?;
-    let defaults = Defaults::load(&DiskFs, &args.dir, flags);
-    let broker = defaults.map_err(Failure::Failed)?.merged();
     let checkpoints = Checkpoints::load(DiskFs, &args.dir);
     let now_ms = SystemClock::new().now().wall_ms;
     let holds = Holds::read(&args.dir, &checkpoints, now_ms).map_err(failed)?;
+    let mut startup = Startup {
+        configs: flags,
+        total_bytes: args.retention_total_bytes,
+    };
+    holds.protect(&mut startup).map_err(Failure::Failed)?;
+    let defaults = Defaults::load(&DiskFs, &args.dir, startup.configs);
+    let broker = defaults.map_err(Failure::Failed)?.merged();
     let mut found = Found::default();
     for topic in topics_of(&DiskFs, &args.dir).map_err(failed)? {
         let (own, faults) = Overrides::of_file(&topic);
@@ -102,7 +107,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             }
         }
     }
-    found.apply_total(args.retention_total_bytes);
+    found.apply_total(startup.total_bytes);
     let (mut out, count) = (String::new(), found.lines.len());
     out.extend(found.lines.iter().map(|line| line.text(args.json) + "\n"));
     if !args.json {

@@ -75,6 +75,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         out.push(b'\n');
     } else {
         let mut text = summary(&stats, &topics, &problems);
+        if let Some(&time_ms @ 1..) = stats.get("last_backup_ms") {
+            let now_ms = SystemClock::new().now().wall_ms.unsigned_abs();
+            let age = Duration::from_millis(now_ms.saturating_sub(time_ms));
+            let _ = writeln!(text, "backup    {} ago", HumanDuration(age));
+        }
         list("problem", &problems, &mut text);
         list("warning", &warnings, &mut text);
         if let Some(refusals) = &refusals {

@@ -135,3 +135,19 @@ tests:
             value: 1
           - labels: '{alertname="MiniBrokerWarning"}'
             value: 1
+
+  - name: only a backup that stopped raises the alert
+    interval: 5m
+    input_series:
+      - series: mini_broker_last_backup_timestamp_seconds{job="mini-broker", instance="stopped"}
+        values: 1x330
+      - series: mini_broker_last_backup_timestamp_seconds{job="mini-broker", instance="nightly"}
+        values: 1x288 86400x42
+      - series: mini_broker_last_backup_timestamp_seconds{job="mini-broker", instance="never"}
+        values: 0x330
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 27h
+        exp_samples:
+          - labels: '{alertname="MiniBrokerBackupOld", instance="stopped"}'
+            value: 1

@@ -45,6 +45,16 @@ groups:
           summary: "{{ $labels.instance }} has damaged data"
           description: "Readers skip it, or a partition is offline. List the damage with `mini-broker verify`. The alert ends with a restart after the repair."
 
+      # Allows for a nightly backup. One that failed or found damage raises MiniBrokerWarning.
+      - alert: MiniBrokerBackupOld
+        expr: time() - (mini_broker_last_backup_timestamp_seconds > 0) > 26 * 3600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last good backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
+          description: "Check that the backup still runs. `mini-broker status` shows the error if it failed."
+
       - alert: MiniBrokerDiskLow
         expr: mini_broker_disk_free_bytes < 2 * 1024 ^ 3
         for: 5m

@@ -62,7 +62,7 @@ pub(crate) struct Setting {
 pub(crate) struct Defaults {
     broker: Overrides,
     cluster: Overrides,
-    startup: Overrides,
+    pub(in crate::broker) startup: Overrides,
 }
 
 impl Defaults {
@@ -122,6 +122,11 @@ impl Defaults {
         merged.add(self.cluster.clone());
         merged.add(self.broker.clone());
         merged
+    }
+
+    /// Whether a default that was set at runtime hides the startup value of this setting.
+    pub(in crate::broker) fn is_set_at_runtime(&self, name: &str) -> bool {
+        self.broker.values.contains_key(name) || self.cluster.values.contains_key(name)
     }
 
     /// These defaults after changes such as ALTER takes.

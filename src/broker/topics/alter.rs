@@ -99,8 +99,14 @@ impl<F: Fs> Store<F> {
             "altered defaults: [{}]",
             text.trim_end().replace('\n', ", ")
         );
-        self.defaults = new.merged();
         self.defaults_by_source = new;
+        self.apply_defaults(now);
+        Ok(())
+    }
+
+    /// Lets all topics act on `defaults_by_source`.
+    pub(in crate::broker) fn apply_defaults(&mut self, now: Now) {
+        self.defaults = self.defaults_by_source.merged();
         let topics = self
             .topics
             .ids()
@@ -108,7 +114,6 @@ impl<F: Fs> Store<F> {
         for (id, overrides) in topics.collect::<Vec<_>>() {
             self.put_in_force(id, overrides, now);
         }
-        Ok(())
     }
 
     /// Lets a topic and its logs act on new configs.

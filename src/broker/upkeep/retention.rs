@@ -136,10 +136,12 @@ impl<F: Fs> Store<F> {
     }
 
     fn begin_pass(&mut self, now: Now) {
+        self.refresh_settings(now);
         let interval = self.in_force(None).time(Config::RetentionCheckIntervalMs);
         let retention = &mut self.retention;
         retention.due = now.mono.saturating_add(interval);
         let keys = self.partitions.keys().into_iter();
+        retention.requested.clear();
         retention.left = keys.map(|key| (key, Rules::All)).collect();
         retention.is_pass = true;
         log::debug!("retention checks partitions={}", retention.left.len());

@@ -2,12 +2,16 @@
 
 use std::path::Path;
 
+use crate::broker::configs::Startup;
 use crate::cli::say;
 use crate::fs::disk::DiskFs;
 use crate::fs::may_be_transient;
 use crate::storage::cleanup::forecast::forecast;
 use crate::storage::cleanup::retention::Reason;
-use crate::storage::data_dir::restore::{BACKUP_MARK, HOLD_MARGIN_DIVISOR, RESTORED, Restored};
+use crate::storage::data_dir::restore::{
+    BACKUP_MARK, HOLD_MARGIN_DIVISOR, RESTORED, RETENTION_HOLD_MS, Restored,
+};
+use crate::storage::data_dir::settings::{StoredSettings, flag};
 use crate::storage::data_dir::{
     Checkpoints, EpochHistory, LeaderEpochs, TopicFile, partition_dir_name,
 };
@@ -47,6 +51,23 @@ impl<'a> Holds<'a> {
             epochs: LeaderEpochs::read(&DiskFs, root).unwrap_or_default(),
             is_restoring,
         })
+    }
+
+    /// Applies the original's settings as a restored broker does, and reports them on stderr.
+    pub(super) fn protect(&self, startup: &mut Startup) -> Result<(), String> {
+        let mut inherited = match StoredSettings::read(&DiskFs, self.root)? {
+            Some(stored) if self.is_restoring => Startup::inheritance(&stored),
+            stored => stored.unwrap_or_default().inherited,
+        };
+        let age_ms = self.now_ms.saturating_sub(self.restored.time_ms);
+        let is_first_day = self.is_restoring || age_ms < RETENTION_HOLD_MS;
+        for difference in startup.protect(&mut inherited, is_first_day) {
+            say(&format!(
+                "this backup's broker had `{}`, so what that keeps is not listed",
+                flag(difference.name, &difference.original)
+            ));
+        }
+        Ok(())
     }
 
     /// Each partition of the topic, with the config that retention applies to it now. Reports a hold on stderr.

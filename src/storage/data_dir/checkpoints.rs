@@ -479,7 +479,7 @@ impl<F: Fs> Checkpoints<F> {
         Ok(())
     }
 
-    fn try_replace(&self, path: &Path, text: &str) -> Result<(), Error> {
+    pub(super) fn try_replace(&self, path: &Path, text: &str) -> Result<(), Error> {
         replace_whole(&self.fs, &self.root.join(TMP), path, text)
     }
 

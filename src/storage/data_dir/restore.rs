@@ -79,13 +79,13 @@ impl<F: Fs> DataDir<F> {
         self.sync_root()
     }
 
-    /// Replaces a file by a checksum and a line of JSON.
+    /// Replaces a file by a checksum and a line of JSON. It leaves `spare` to the operations that free space.
     pub(super) fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), Error> {
         let path = self.root.join(name);
         let json = serde_json::to_string(value)
             .map_err(|error| Error::io("write", &path)(error.into()))?;
         self.checkpoints
-            .replace_text(&path, &with_checksum(&(json + "\n")))
+            .try_replace(&path, &with_checksum(&(json + "\n")))
     }
 
     /// Tells backups how much free space the broker needs.

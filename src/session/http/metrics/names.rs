@@ -158,6 +158,11 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_disk_free_bytes",
         "Free space for the data directory.",
     ),
+    gauge(
+        "last_backup_ms",
+        "mini_broker_last_backup_timestamp_seconds",
+        "Time of the last good backup, in seconds since 1970; 0 if there was none.",
+    ),
     counter(
         "retention_segments_total",
         "mini_broker_retention_deleted_segments_total",

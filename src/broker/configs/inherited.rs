@@ -1,0 +1,133 @@
+//! The settings that a restored broker takes over from its original, so that it deletes nothing that the original would have kept.
+
+use super::table::{NO_CLEANUP, TABLE};
+use super::value::Value;
+use super::{Config, Overrides};
+use crate::storage::data_dir::settings::{StoredSettings, TOTAL_BYTES};
+
+const POLICY: &str = "cleanup.policy";
+
+/// The settings that decide what is deleted.
+const PROTECTIVE: [&str; 7] = [
+    POLICY,
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "offsets.retention.minutes",
+    "retention.bytes",
+    "retention.ms",
+    TOTAL_BYTES,
+];
+
+/// What a broker is started with.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub(crate) struct Startup {
+    pub(crate) configs: Overrides,
+    /// 0 for no limit.
+    pub(crate) total_bytes: u64,
+}
+
+/// A setting that would delete more than the original's, and is not in force.
+#[derive(Debug)]
+pub(crate) struct Difference {
+    pub(crate) name: &'static str,
+    pub(crate) original: String,
+    pub(crate) own: String,
+    /// Whether the operator gave the own value, which then applies a day after the restore.
+    pub(crate) is_explicit: bool,
+}
+
+impl Startup {
+    /// The protective values of the broker that stored these settings.
+    pub(crate) fn inheritance(stored: &StoredSettings) -> Vec<(String, i64)> {
+        let mut original = Self::default();
+        for (name, value) in &stored.configs {
+            if name == TOTAL_BYTES {
+                original.total_bytes = value.parse().unwrap_or(0);
+            } else if let Ok(known) = Overrides::of_broker([(name.as_str(), value.as_str())]) {
+                original.configs.add(known);
+            }
+        }
+        PROTECTIVE
+            .map(|name| (name.to_owned(), original.value(name)))
+            .to_vec()
+    }
+
+    /// The names and values to store.
+    pub(in crate::broker) fn pairs(&self) -> Vec<(String, String)> {
+        let total = (self.total_bytes > 0).then(|| (TOTAL_BYTES, self.total_bytes.to_string()));
+        let all = self.configs.iter().chain(total);
+        all.map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    /// Replaces the values that delete more than the `inherited` ones. After the first day, it drops those from `inherited` that the operator
+    /// has set, or that the default covers.
+    pub(crate) fn protect(
+        &mut self,
+        inherited: &mut Vec<(String, i64)>,
+        is_first_day: bool,
+    ) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        inherited.retain(|(name, original)| {
+            let Some(name) = PROTECTIVE.into_iter().find(|known| known == name) else {
+                return true;
+            };
+            let (own, is_explicit) = (self.value(name), self.is_explicit(name));
+            if !deletes_more(name, own, *original) || is_explicit && !is_first_day {
+                return is_first_day;
+            }
+            // Between `delete` and `compact`, each removes records that the other keeps.
+            let is_conflict = is_explicit && deletes_more(name, *original, own);
+            self.set(name, if is_conflict { NO_CLEANUP } else { *original });
+            differences.push(Difference {
+                name,
+                original: show(name, *original),
+                own: show(name, own),
+                is_explicit,
+            });
+            true
+        });
+        let lag = self.configs.in_force().value(Config::MinCompactionLagMs);
+        if lag > self.configs.in_force().value(Config::MaxCompactionLagMs) {
+            self.set("max.compaction.lag.ms", lag);
+        }
+        differences
+    }
+
+    fn value(&self, name: &str) -> i64 {
+        match name {
+            TOTAL_BYTES => self.total_bytes.cast_signed(),
+            _ => self.configs.in_force().number(name),
+        }
+    }
+
+    fn is_explicit(&self, name: &str) -> bool {
+        name == TOTAL_BYTES && self.total_bytes > 0 || self.configs.values.contains_key(name)
+    }
+
+    fn set(&mut self, name: &'static str, value: i64) {
+        if name == TOTAL_BYTES {
+            self.total_bytes = value.cast_unsigned();
+        } else {
+            self.configs.values.insert(name, Value::Number(value));
+        }
+    }
+}
+
+/// Whether the value `one` of a setting deletes something that `other` keeps.
+fn deletes_more(name: &str, one: i64, other: i64) -> bool {
+    match name {
+        POLICY => ["delete", "compact"]
+            .iter()
+            .any(|rule| show(name, one).contains(rule) && !show(name, other).contains(rule)),
+        TOTAL_BYTES => one > 0 && (other == 0 || one < other),
+        _ => one >= 0 && (other < 0 || one < other),
+    }
+}
+
+fn show(name: &str, value: i64) -> String {
+    let entry = TABLE.iter().find(|entry| entry.name == name);
+    entry.map_or_else(
+        || value.to_string(),
+        |entry| entry.kind.show(&Value::Number(value)),
+    )
+}

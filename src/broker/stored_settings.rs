@@ -1,0 +1,149 @@
+//! Stores the startup settings for backups, and keeps those of the original in force after a restore.
+
+use super::configs::{Difference, Startup};
+use super::store::Store;
+use crate::api::Now;
+use crate::fs::Fs;
+use crate::storage::data_dir::restore::RETENTION_HOLD_MS;
+use crate::storage::data_dir::settings::{StoredSettings, flag};
+use crate::storage::{Error, FsyncPolicy};
+
+/// Why the data directory is opened.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    #[default]
+    Serve,
+    /// The command does not know the broker's settings, so the stored ones stay.
+    Import,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SettingsState {
+    purpose: Purpose,
+    given: Startup,
+    inherited: Vec<(String, i64)>,
+    differences: Vec<Difference>,
+    on_disk: Option<StoredSettings>,
+}
+
+impl SettingsState {
+    pub(super) fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            ..Self::default()
+        }
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Call it after [`Self::load_restored`], and before the logs are opened. Only a restored broker depends on the file.
+    pub(super) fn load_settings(&mut self, now: Now) -> Result<(), String> {
+        let on_disk = match StoredSettings::read(&self.fs, &self.settings.data_dir) {
+            Err(error) if self.context.restored.borrow().is_some() => return Err(error),
+            read => read.unwrap_or_default(),
+        };
+        self.stored_settings.inherited = match &on_disk {
+            Some(stored) if self.is_restoring => Startup::inheritance(stored),
+            Some(stored) => stored.inherited.clone(),
+            None => Vec::new(),
+        };
+        self.stored_settings.on_disk = on_disk;
+        self.stored_settings.given = self.startup_in_force();
+        self.apply_inherited(self.is_restoring || self.first_day_left_ms(now) > 0, now);
+        Ok(())
+    }
+
+    /// Precedes each retention pass: ends the first day after a restore, and repeats a write that failed.
+    pub(super) fn refresh_settings(&mut self, now: Now) {
+        self.apply_inherited(self.first_day_left_ms(now) > 0, now);
+        if !self.ownership.is_refused()
+            && let Err(error) = self.store_settings()
+        {
+            log::debug!("{error}");
+        }
+    }
+
+    /// Writes the file if it has changed.
+    pub(super) fn store_settings(&mut self) -> Result<(), Error> {
+        let state = &self.stored_settings;
+        let inherited = state.inherited.clone();
+        let settings = match (state.purpose, &state.on_disk) {
+            (Purpose::Serve, _) => StoredSettings {
+                configs: self.startup_in_force().pairs(),
+                syncs_always: self.settings.fsync == FsyncPolicy::Always,
+                inherited,
+            },
+            (Purpose::Import, Some(stored)) => StoredSettings {
+                inherited,
+                ..stored.clone()
+            },
+            (Purpose::Import, None) => return Ok(()),
+        };
+        if state.on_disk.as_ref() != Some(&settings) {
+            self.data_dir.write_settings(&settings)?;
+            self.stored_settings.on_disk = Some(settings);
+        }
+        Ok(())
+    }
+
+    fn startup_in_force(&self) -> Startup {
+        Startup {
+            configs: self.defaults_by_source.startup.clone(),
+            total_bytes: self.settings.retention_total_bytes,
+        }
+    }
+
+    fn apply_inherited(&mut self, is_first_day: bool, now: Now) {
+        let state = &mut self.stored_settings;
+        if state.inherited.is_empty() {
+            return;
+        }
+        let mut startup = state.given.clone();
+        state.differences = startup.protect(&mut state.inherited, is_first_day);
+        if startup != self.startup_in_force() {
+            // Partitions that are being created have the old defaults.
+            self.complete_makings(now);
+            self.settings.retention_total_bytes = startup.total_bytes;
+            self.defaults_by_source.startup = startup.configs;
+            self.apply_defaults(now);
+        }
+    }
+
+    fn first_day_left_ms(&self, now: Now) -> i64 {
+        let age_ms = self
+            .context
+            .age_ms(self.restored_ms(), now.wall_ms, RETENTION_HOLD_MS);
+        RETENTION_HOLD_MS.saturating_sub(age_ms).max(0)
+    }
+
+    /// Names the settings that are not in force because the original kept more.
+    pub(super) fn restored_settings_warning(&self, now: Now) -> Option<String> {
+        let minutes = self.first_day_left_ms(now).unsigned_abs().div_ceil(60_000);
+        let describe = |difference: &Difference| {
+            let original = flag(difference.name, &difference.original);
+            let own = flag(difference.name, &difference.own);
+            if difference.is_explicit {
+                format!(
+                    "`{own}` applies in {} h {} min; to keep the data, restart with `{original}`",
+                    minutes / 60,
+                    minutes % 60
+                )
+            } else {
+                format!(
+                    "`{original}` stays in force; restart with it to confirm that, or with `{own}` for the default"
+                )
+            }
+        };
+        let differences = self.stored_settings.differences.iter();
+        let sentences: Vec<_> = differences
+            .filter(|difference| !self.defaults_by_source.is_set_at_runtime(difference.name))
+            .map(describe)
+            .collect();
+        (!sentences.is_empty()).then(|| {
+            format!(
+                "this broker was restored from one whose settings kept more data. {}",
+                sentences.join(". ")
+            )
+        })
+    }
+}
