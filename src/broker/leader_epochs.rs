@@ -29,6 +29,8 @@ impl<F: Fs> Store<F> {
             }
         };
         let (current, mut histories) = (stored.next(now_ms), BTreeMap::new());
+        let has_recorded_starts = !self.context.has_unrecorded_start.get()
+            && (stored.has_recorded_starts() || self.check_all_online().is_ok());
         let unlisted = stored.histories.get(&UNLISTED);
         let created = unlisted.map_or(stored.current, EpochHistory::first);
         let count = self.partitions.len() as usize;
@@ -52,7 +54,12 @@ impl<F: Fs> Store<F> {
             histories.insert(UNLISTED, EpochHistory::new(created));
         }
         let checkpoints = &self.context.checkpoints;
-        checkpoints.update_leader_epochs(|epochs| *epochs = LeaderEpochs { current, histories });
+        checkpoints.update_leader_epochs(|epochs| {
+            *epochs = LeaderEpochs { current, histories };
+            if has_recorded_starts {
+                epochs.set_recorded_starts();
+            }
+        });
         if !checkpoints.is_read_only()
             && let Err(error) = checkpoints.store_leader_epochs()
         {

@@ -14,7 +14,9 @@ use crate::dump::segment::are_indexes_wrong;
 use crate::fs::disk::DiskFs;
 use crate::fs::{File, Fs, OpenMode};
 use crate::record::TxnOutcome;
-use crate::storage::data_dir::{Checkpoints, DataDir, partition_dir_name, topics_of};
+use crate::storage::data_dir::{
+    Checkpoints, DataDir, first_segment, partition_dir_name, topics_of,
+};
 use crate::storage::recovery::repair::{
     PartitionPlan, SegmentPlan, apply, finish_interrupted, plan,
 };
@@ -239,10 +241,12 @@ fn look(root: &Path, by_hand: &[String], report: &mut String) -> Result<ExitCode
         let _ = writeln!(report, "{}", journal::DAMAGED);
     }
     describe_differences(root, "would be", report)?;
-    let plans = plans(root, &Checkpoints::load(DiskFs, root), false)?;
+    let checkpoints = Checkpoints::load(DiskFs, root);
+    let plans = plans(root, &checkpoints, false)?;
     for (place, _, plan) in &plans {
         describe(place, plan, "would be", report);
     }
+    lost_beginnings(root, &checkpoints, false, report)?;
     let is_needed = !report.is_empty();
     let needs_hand = describe_by_hand(by_hand, &plans, report);
     if is_needed {
@@ -292,6 +296,7 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
         }
         report.keep()?;
     }
+    lost_beginnings(root, data_dir.checkpoints(), true, &mut report.text)?;
     let is_done = !report.text.is_empty();
     let needs_hand = describe_by_hand(by_hand, &plans, &mut report.text);
     if is_done {
@@ -306,6 +311,40 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
     }
     contents::update(root).map_err(Error::io("listing", root))?;
     Ok(ExitCode::from(u8::from(needs_hand)))
+}
+
+/// Names the partitions that have lost their oldest segments. With `accepts`, they then begin at the first one that is left.
+fn lost_beginnings(
+    root: &Path,
+    checkpoints: &Checkpoints<DiskFs>,
+    accepts: bool,
+    out: &mut String,
+) -> Result<(), Error> {
+    if !checkpoints.has_recorded_starts() {
+        return Ok(());
+    }
+    for topic in topics_of(&DiskFs, root)? {
+        let name = &topic.name;
+        for partition in 0..topic.partitions {
+            let dir = root.join(partition_dir_name(name, partition));
+            let log_start = checkpoints.log_start(name, partition);
+            let durable = checkpoints.recovery_point(name, partition).unwrap_or(0);
+            let Some(lost) = first_segment::lost(&DiskFs, &dir, log_start, durable) else {
+                continue;
+            };
+            if accepts {
+                first_segment::record(&DiskFs, &dir, lost.end).map_err(Error::io("write", &dir))?;
+            }
+            let _ = writeln!(
+                out,
+                "{name}/{partition} has no segments for {}: its start {} moved to {}",
+                offsets(lost.start, lost.end),
+                if accepts { "was" } else { "would be" },
+                lost.end
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Names the files in which a backup differs from its list.

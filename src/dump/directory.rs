@@ -88,6 +88,7 @@ struct Check<'c, F: Fs> {
     totals: Totals,
     recovery_points: Offsets,
     log_starts: Offsets,
+    has_recorded_starts: bool,
     topics: BTreeMap<String, Found>,
 }
 
@@ -140,6 +141,7 @@ impl<'c, F: Fs> Check<'c, F> {
             totals: Totals::default(),
             recovery_points: Offsets::new(),
             log_starts: Offsets::new(),
+            has_recorded_starts: false,
             topics: BTreeMap::new(),
         };
         check.properties()?;
@@ -227,7 +229,9 @@ impl<'c, F: Fs> Check<'c, F> {
     }
 
     fn checkpoints(&mut self) -> Result<(), Error> {
-        if let Err(reason) = LeaderEpochs::read(self.fs, self.root) {
+        let epochs = LeaderEpochs::read(self.fs, self.root);
+        self.has_recorded_starts = epochs.as_ref().is_ok_and(LeaderEpochs::has_recorded_starts);
+        if let Err(reason) = epochs {
             let what = format!("{reason}; the next startup writes a new one");
             self.found(None, LEADER_EPOCHS, What::File(what))?;
         }

@@ -55,6 +55,8 @@ pub struct LogContext<F: Fs> {
     pub(crate) has_damaged_txn_index: Cell<bool>,
     /// Set during a backup, whose copy must not get a producer snapshot that is newer than its logs.
     pub(crate) are_snapshots_paused: Cell<bool>,
+    /// Set if startup could not record where a log begins.
+    pub(crate) has_unrecorded_start: Cell<bool>,
     /// Set if the directory comes from a backup.
     pub(crate) restored: RefCell<Option<super::data_dir::restore::Restored>>,
     /// Memory for reading a log file, kept from read to read.
@@ -95,6 +97,7 @@ impl<F: Fs> LogContext<F> {
             producers_max: Cell::new(PRODUCERS_MAX),
             has_damaged_txn_index: Cell::new(false),
             are_snapshots_paused: Cell::new(false),
+            has_unrecorded_start: Cell::new(false),
             restored: RefCell::default(),
             read_buffer: RefCell::default(),
             writeback_ms: Cell::new(0),

@@ -34,7 +34,7 @@ pub enum FileKind {
     Replace(i64),
     /// A leftover of a clean-up that can only be removed: `.deleted`, `.cleaned`.
     Leftover,
-    /// A file of Apache Kafka's own, in a partition that was copied from there, or a `.txnindex`. Only the latter is read.
+    /// A file of Apache Kafka's own, in a partition that was copied from there, which is not read; or a `.txnindex` or `start-<offset>`.
     Kafka,
     /// Anything else: left alone.
     Unknown,
@@ -48,8 +48,19 @@ pub fn file_kind(name: &str) -> FileKind {
         CLEANED => FileKind::Cleaned,
         PRODUCERS => FileKind::Producers,
         "leader-epoch-checkpoint" | "partition.metadata" => FileKind::Kafka,
+        _ if start_offset(name).is_some() => FileKind::Kafka,
         _ => segment_file_kind(name).unwrap_or(FileKind::Unknown),
     }
+}
+
+/// See `data_dir/first_segment.rs`.
+pub(super) const START_PREFIX: &str = "start-";
+
+/// The offset in the name `start-<offset>`.
+pub(super) fn start_offset(name: &str) -> Option<i64> {
+    let digits = name.strip_prefix(START_PREFIX)?;
+    let offset: i64 = digits.parse().ok()?;
+    (offset >= 0 && offset.to_string() == digits).then_some(offset)
 }
 
 fn segment_file_kind(name: &str) -> Option<FileKind> {

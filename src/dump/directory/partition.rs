@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use crate::dump::transactions::index_faults;
 use crate::fs::Fs;
-use crate::storage::data_dir::{Cleaned, Found, Offsets, append_time_faults, partition_dir_name};
+use crate::storage::data_dir::{
+    Cleaned, Found, Offsets, append_time_faults, first_segment, partition_dir_name,
+};
 use crate::storage::names::{
     APPEND_TIMES, FileKind, NOT_A_SEGMENT, PRODUCERS, file_kind, replaces_segment, segment_file,
 };
@@ -82,8 +84,23 @@ impl<F: Fs> Partition<'_, '_, F> {
             );
             self.report("recovery-point", what)?;
         }
+        self.first_segment(recovery_point.unwrap_or(0))?;
         self.producers()?;
         self.segments(&bases, recovery_point)
+    }
+
+    fn first_segment(&mut self, recovery_point: i64) -> Result<(), Error> {
+        let log_start = self.checkpoint(&self.check.log_starts).unwrap_or(0);
+        let lost = first_segment::lost(self.check.fs, &self.dir, log_start, recovery_point);
+        let Some(lost) = lost.filter(|_| self.check.has_recorded_starts) else {
+            return Ok(());
+        };
+        let what = format!(
+            "the segments with offsets {} to {} are missing, and retention did not delete them; restore them, or accept the loss with `mini-broker repair`",
+            lost.start,
+            lost.end - 1
+        );
+        self.missing(true, what)
     }
 
     fn segments(&mut self, bases: &[i64], recovery_point: Option<i64>) -> Result<(), Error> {

@@ -431,7 +431,8 @@ impl<F: Fs> Log<F> {
             self.note_late_deletion(facts);
         }
         let files = self.open_sealed(facts.base).ok();
-        self.renames.begin_leaving(facts.base, reason, files);
+        self.renames
+            .begin_leaving(facts.base..facts.next_base, reason, files);
         self.go_on_retiring()
     }
 

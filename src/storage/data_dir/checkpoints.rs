@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -55,6 +55,7 @@ pub struct Checkpoints<F: Fs> {
     /// The contents of `leader-epochs` for this start.
     epochs: RefCell<LeaderEpochs>,
     has_unstored_epochs: Cell<bool>,
+    has_recorded_starts: OnceCell<bool>,
 }
 
 impl<F: Fs> Checkpoints<F> {
@@ -75,6 +76,7 @@ impl<F: Fs> Checkpoints<F> {
             is_format_doubtful: Cell::new(false),
             epochs: RefCell::default(),
             has_unstored_epochs: Cell::new(false),
+            has_recorded_starts: OnceCell::new(),
         }
     }
 
@@ -360,6 +362,14 @@ impl<F: Fs> Checkpoints<F> {
     /// The leader epoch of this start; 0 where no broker has begun one.
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.epochs.borrow().current
+    }
+
+    /// See [`LeaderEpochs::has_recorded_starts`]. The file is read once.
+    pub(crate) fn has_recorded_starts(&self) -> bool {
+        *self.has_recorded_starts.get_or_init(|| {
+            LeaderEpochs::read(&self.fs, &self.root)
+                .is_ok_and(|epochs| epochs.has_recorded_starts())
+        })
     }
 
     /// Changes the epochs of this start. No log is written until [`Self::store_leader_epochs`] succeeds.

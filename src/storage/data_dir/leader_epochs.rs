@@ -28,6 +28,9 @@ const STARTS_MAX: usize = 1000;
 /// The same for all partitions together, which keeps the file below the size that startup reads.
 const ALL_STARTS_MAX: usize = 1_000_000;
 
+/// The key of a history that belongs to no partition. Its epoch is that of the last start after which all partitions had their `start-<offset>`.
+const RECORDED_STARTS: (TopicUuid, u32) = ([0; 16], 1);
+
 /// Where the leader epochs of one partition begin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct EpochHistory {
@@ -120,6 +123,19 @@ impl LeaderEpochs {
             return Ok(Self::default());
         };
         Self::parse(verified(&text)?).ok_or_else(|| io::Error::other("it has an invalid line"))
+    }
+
+    /// Whether the partitions record where they begin. That ends with a start of 0.5.0 or older, which deletes segments without a record.
+    pub(crate) fn has_recorded_starts(&self) -> bool {
+        self.histories
+            .get(&RECORDED_STARTS)
+            .map(EpochHistory::first)
+            == Some(self.current)
+    }
+
+    pub(crate) fn set_recorded_starts(&mut self) {
+        self.histories
+            .insert(RECORDED_STARTS, EpochHistory::new(self.current));
     }
 
     /// The epoch of a start at this time.

@@ -10,7 +10,8 @@ use crate::fs::{DirEntry, Fs, move_directory_aside};
 
 use super::replace;
 use crate::storage::names::{
-    FileKind, NOT_A_SEGMENT, entry_kind, is_in_the_way, replaces_segment, txn_index_base,
+    FileKind, NOT_A_SEGMENT, entry_kind, is_in_the_way, replaces_segment, start_offset,
+    txn_index_base,
 };
 
 /// What a partition's directory holds.
@@ -30,6 +31,8 @@ pub(in crate::storage) struct Listing {
     pub(in crate::storage) has_producers: bool,
     /// Whether there is a `.txnindex`: the partition has had transactions.
     pub(in crate::storage) has_txn_index: bool,
+    /// The offset of the file `start-<offset>`, or 0.
+    pub(in crate::storage) recorded_start: i64,
 }
 
 impl Listing {
@@ -127,7 +130,11 @@ impl Listing {
                 self.torn.insert(base);
             }
             FileKind::Producers => self.has_producers = true,
-            FileKind::Kafka => self.has_txn_index |= txn_index_base(entry).is_some(),
+            FileKind::Kafka => {
+                self.has_txn_index |= txn_index_base(entry).is_some();
+                let start = entry.name.to_str().and_then(start_offset);
+                self.recorded_start = self.recorded_start.max(start.unwrap_or(0));
+            }
             _ => {}
         }
     }

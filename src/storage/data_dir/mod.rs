@@ -17,6 +17,7 @@ mod checkpoints;
 mod checksum;
 pub(super) mod cleaned;
 mod deletion;
+pub(crate) mod first_segment;
 pub(crate) mod last_backup;
 mod leader_epochs;
 pub(crate) mod lineage;

@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -17,7 +18,7 @@ use crate::fs::task::Task;
 
 use super::Log;
 use crate::storage::Error;
-use crate::storage::data_dir::{exists, replace};
+use crate::storage::data_dir::{exists, first_segment, replace};
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::sealed::SealedFiles;
 
@@ -50,6 +51,7 @@ impl fmt::Display for Reason {
 #[derive(Debug)]
 struct Leaving<F: Fs> {
     base: i64,
+    next_base: i64,
     reason: Reason,
     /// Readers go on with these. `None` where they could not be opened before either.
     files: Option<Rc<SealedFiles<F>>>,
@@ -114,12 +116,13 @@ impl<F: Fs> Renames<F> {
     /// Chooses the segment that [`Renames::take_out`] takes out.
     pub(in crate::storage) fn begin_leaving(
         &mut self,
-        base: i64,
+        offsets: Range<i64>,
         reason: Reason,
         files: Option<Rc<SealedFiles<F>>>,
     ) {
         self.leaving = Some(Leaving {
-            base,
+            base: offsets.start,
+            next_base: offsets.end,
             reason,
             files,
             work: None,
@@ -135,10 +138,10 @@ impl<F: Fs> Renames<F> {
         let Some(leaving) = &mut self.leaving else {
             return Ok(None);
         };
-        let base = leaving.base;
+        let (base, next_base) = (leaving.base, leaving.next_base);
         let mut work = leaving.work.take().unwrap_or_else(|| {
             let dir = dir.to_owned();
-            fs.spawn(move |fs| rename_deleted(fs, &dir, base))
+            fs.spawn(move |fs| rename_deleted(fs, &dir, base..next_base))
         });
         if !work.is_over() {
             leaving.work = Some(work);
@@ -146,7 +149,9 @@ impl<F: Fs> Renames<F> {
         }
         let files = match work.wait() {
             // The loop has a descriptor set aside.
-            Err(error) if error.is_out_of_descriptors() => rename_deleted(fs, dir, base)?,
+            Err(error) if error.is_out_of_descriptors() => {
+                rename_deleted(fs, dir, base..next_base)?
+            }
             files => files?,
         };
         let reason = leaving.reason;
@@ -314,7 +319,9 @@ impl<F: Fs> Log<F> {
 
 /// Renames the files of a segment to `.deleted`, the .log first, durably. Gives their new names, also of files that had them already. An index
 /// that keeps its name is an orphan, which a start removes.
-fn rename_deleted<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<Vec<PathBuf>, Error> {
+fn rename_deleted<F: Fs>(fs: &F, dir: &Path, offsets: Range<i64>) -> Result<Vec<PathBuf>, Error> {
+    first_segment::record_deletion(fs, dir, &offsets).map_err(Error::io("rename", dir))?;
+    let base = offsets.start;
     let mut files = Vec::new();
     for suffix in SEGMENT_SUFFIXES {
         let from = segment_file(dir, base, suffix);

@@ -365,6 +365,7 @@ impl<'o, F: Fs> Opening<'o, F> {
             self.unsure = Unsure::AfterRecoveryPoint;
         }
         let log_start = context.checkpoints.log_start(self.topic, self.partition);
+        self.check_first_segment(&listing, log_start);
         let floor = match last_base {
             Some(_) => self.recovery_point,
             None => self.recovery_point.max(log_start),

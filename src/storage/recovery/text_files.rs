@@ -11,6 +11,8 @@ use std::ops::Range;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::append_times::{AppendTimes, last_append_by_file};
 use crate::storage::data_dir::cleaned::Cleaned;
+use crate::storage::data_dir::first_segment;
+use crate::storage::data_dir::listing::Listing;
 use crate::storage::data_dir::torn::quarantine;
 use crate::storage::names::{CLEANED, segment_file};
 use crate::storage::segment::time_index::TimeRow;
@@ -80,6 +82,31 @@ impl<F: Fs> Opening<'_, F> {
             log::warn!("{error}");
         }
         0
+    }
+
+    /// Reports the loss of the oldest segments. Records where a log begins that an older version shortened, or that was copied here.
+    pub(super) fn check_first_segment(&mut self, listing: &Listing, log_start: i64) {
+        let first_base = listing.logs.keys().next().copied().unwrap_or(0);
+        let gap = listing.recorded_start..first_base;
+        if gap.is_empty() {
+            return;
+        }
+        if let Some(lost) = first_segment::lost_in(gap, log_start, self.recovery_point)
+            && self.context.checkpoints.has_recorded_starts()
+        {
+            self.report.damaged += 1;
+            self.health.is_damaged = true;
+            log::error!(
+                "{} is damaged: the segments with offsets {} to {} are missing; restore them, or accept the loss with `mini-broker repair`",
+                self.label(),
+                lost.start,
+                lost.end - 1
+            );
+        } else if !self.health.may_change_files()
+            || first_segment::record(&self.context.fs, &self.dir, first_base).is_err()
+        {
+            self.context.has_unrecorded_start.set(true);
+        }
     }
 
     /// Names the offsets that the last segment lacks, though the log held them. `bytes` of the segment are good.

@@ -1,0 +1,84 @@
+//! The file `start-<offset>` of a partition, which tells deleted segments from lost ones.
+//!
+//! Retention moves it before it deletes a segment, so no first segment begins later. Only the name counts: a rename works on a full disk, and
+//! can run in the background together with that of the segment.
+
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use crate::fs::{DirEntry, Fs, OpenMode, is_disk_full};
+use crate::storage::names::{START_PREFIX, log_sizes, segment_file, start_offset};
+
+fn path(dir: &Path, offset: i64) -> PathBuf {
+    dir.join(format!("{START_PREFIX}{offset}"))
+}
+
+fn recorded(entries: &[DirEntry]) -> Option<i64> {
+    entries
+        .iter()
+        .filter_map(|entry| start_offset(entry.name.to_str()?))
+        .max()
+}
+
+/// Durably records that the segments below `offset` are not missed.
+pub(crate) fn record<F: Fs>(fs: &F, dir: &Path, offset: i64) -> io::Result<()> {
+    match recorded(&fs.read_dir(dir)?) {
+        Some(old) if old >= offset => {}
+        Some(old) => fs.rename(&path(dir, old), &path(dir, offset))?,
+        None => drop(fs.open(&path(dir, offset), OpenMode::CreateOrKeep)?),
+    }
+    fs.sync_dir(dir)
+}
+
+/// As [`record`], before the first segment, which has these offsets, is deleted.
+pub(in crate::storage) fn record_deletion<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    segment: &Range<i64>,
+) -> io::Result<()> {
+    let new = path(dir, segment.end);
+    match fs.rename(&path(dir, segment.start), &new) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        renamed => return renamed.and_then(|()| fs.sync_dir(dir)),
+    }
+    match record(fs, dir, segment.end) {
+        Err(error) if is_disk_full(&error) => {}
+        recorded => return recorded,
+    }
+    // There is no room even for an empty file, so an index of the segment takes the name. Without one, freeing space comes first.
+    match fs.rename(&segment_file(dir, segment.start, "timeindex"), &new) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        renamed => renamed.and_then(|()| fs.sync_dir(dir)),
+    }
+}
+
+/// The part of `gap`, from the recorded start to the first segment, that was neither trimmed nor unsynced.
+pub(in crate::storage) fn lost_in(
+    gap: Range<i64>,
+    log_start: i64,
+    recovery_point: i64,
+) -> Option<Range<i64>> {
+    let start = gap.start.max(log_start);
+    (start < gap.end.min(recovery_point)).then_some(start..gap.end)
+}
+
+/// The offsets that a partition has lost before its first segment. It holds only if [`super::LeaderEpochs::has_recorded_starts`].
+pub(crate) fn lost<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    log_start: i64,
+    recovery_point: i64,
+) -> Option<Range<i64>> {
+    let look = || {
+        let entries = fs.read_dir(dir).ok()?;
+        let first_base = log_sizes(&entries).into_keys().next()?;
+        lost_in(
+            recorded(&entries).unwrap_or(0)..first_base,
+            log_start,
+            recovery_point,
+        )
+    };
+    // A listing can miss a file that a running broker renames.
+    look().filter(|lost| look().as_ref() == Some(lost))
+}
