@@ -133,3 +133,57 @@ fn starting_or_repairing_a_copy_changes_no_other() {
     assert_eq!(tool(&["verify", str(&repaired)]).0, 0);
     assert!(state() == before);
 }
+
+#[test]
+fn an_emptied_directory_with_the_same_cluster_id_deletes_no_copy_but_a_restored_one_does() {
+    for has_id in [true, false] {
+        let (dir, series) = (Dir::filled(), Dir::new());
+        if !has_id {
+            fs::remove_file(dir.data.join("directory-id")).unwrap();
+        }
+        let good = keep(&dir, &series, "1");
+        fs::remove_dir_all(&dir.data).unwrap();
+        fs::create_dir(&dir.data).unwrap();
+        fs::copy(
+            good.join("broker.properties"),
+            dir.data.join("broker.properties"),
+        )
+        .unwrap();
+        Server::start(&dir.data, &["--create-topic=orders"]).stop();
+        let [_, empty] = [(); 2].map(|()| keep(&dir, &series, "1"));
+        assert!(good.exists() && entries(&series).len() == 2);
+
+        fs::remove_dir_all(&dir.data).unwrap();
+        assert_eq!(tool(&["restore", str(&good), str(&dir.data)]).0, 0);
+        Server::start(&dir.data, &[]).stop();
+        let id = |dir: &Path| fs::read(dir.join("directory-id")).ok();
+        assert_ne!(id(&dir.data), id(&good));
+        keep(&dir, &series, "1");
+        assert!(!good.exists() && empty.exists());
+    }
+}
+
+#[test]
+fn a_damaged_copy_that_is_allowed_displaces_no_good_one() {
+    let (dir, series) = (Dir::filled(), Dir::new());
+    let good = keep(&dir, &series, "2");
+    fs::remove_file(dir.log(0)).unwrap();
+    let command = [
+        "backup",
+        str(&dir.data),
+        str(&series.data),
+        "--keep=1",
+        "--allow-damage",
+    ];
+    let (code, out, _) = tool(&command);
+    assert!(
+        code == 1 && out.contains("offsets 0 to 23 are missing"),
+        "{out}"
+    );
+    assert_eq!(tool(&["repair", str(&dir.data)]).0, 1);
+    assert_eq!(tool(&["repair", "--yes", str(&dir.data)]).0, 0);
+    keep(&dir, &series, "2");
+    assert!(good.exists() && entries(&series).len() == 3);
+    keep(&dir, &series, "2");
+    assert_eq!(entries(&series).len(), 2);
+}

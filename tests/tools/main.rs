@@ -9,6 +9,7 @@
 mod harness;
 
 mod backup;
+mod backup_checks;
 mod backup_series;
 mod completions;
 mod configuration;

@@ -77,8 +77,9 @@ fn a_dry_run_of_retention_respects_the_hold_before_and_after_the_first_start() {
 
     let server = Server::start(&dir.data, &[]);
     assert_eq!(dry_run(&dir, &[]), (0, true));
-    assert_eq!(dry_run(&dir, &["--config=retention.bytes=0"]), (3, true));
-    assert_eq!(dry_run(&dir, &["--config=retention.ms=1"]), (3, false));
+    assert_eq!(dry_run(&dir, &["--config=retention.bytes=0"]), (0, true));
+    assert_eq!(dry_run(&dir, &["--config=retention.ms=1"]), (0, true));
+    assert_eq!(dry_run(&dir, &["--config=retention.ms=8d"]), (3, false));
 
     for line in ["DELETE orders", "CREATE orders"] {
         assert!(server.client().ask(line).starts_with("OK"), "{line}");

@@ -31,6 +31,7 @@ mod compaction_configs;
 mod consumer_groups;
 mod durability;
 mod figures;
+mod first_segment;
 mod forecast;
 mod full_disk;
 mod groups;

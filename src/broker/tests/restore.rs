@@ -83,3 +83,118 @@ fn a_group_that_was_about_to_expire_gets_its_whole_retention_again() {
     let mut rig = restored(&rig, 100);
     assert_eq!([after(&mut rig, 9), after(&mut rig, 2)], [1, 0]);
 }
+
+/// Replaces the value of a `--config` flag for the next start, or removes the flag.
+fn configure(rig: &mut Rig, name: &str, value: Option<&str>) {
+    let configs = &mut rig.settings.configs;
+    configs.retain(|(other, _)| other != name);
+    configs.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+}
+
+fn restarted(rig: &Rig) -> Rig {
+    Rig::start_at(rig.mem.kill(), rig.settings.clone(), rig.now().wall_ms).unwrap()
+}
+
+fn settings_warning(rig: &Rig) -> String {
+    rig.broker
+        .store
+        .restored_settings_warning(rig.now())
+        .unwrap_or_default()
+}
+
+#[test]
+fn a_forgotten_setting_keeps_protecting_across_restarts_and_restores_until_it_is_given() {
+    for (name, original, default) in [
+        ("retention.ms", "-1", "604800000"),
+        ("cleanup.policy", "compact", "delete"),
+    ] {
+        let mut rig = rig(&[(name, original)]);
+        rig.put_keyed("t", "key", Some("x"));
+        configure(&mut rig, name, None);
+        for is_restore in [true, false, true, false] {
+            rig = if is_restore {
+                restored(&rig, 0)
+            } else {
+                restarted(&rig)
+            };
+            rig.later(HOUR * 1000);
+            assert_eq!(rig.values("t"), ["x"], "{name}");
+            let warning = settings_warning(&rig);
+            assert!(
+                warning.contains(&format!("{name}={original}` stays")),
+                "{warning}"
+            );
+        }
+        configure(&mut rig, name, Some(original));
+        assert_eq!(settings_warning(&restarted(&rig)), "");
+        configure(&mut rig, name, Some(default));
+        let mut rig = restarted(&rig);
+        rig.later(second() * 2);
+        assert_eq!(
+            (rig.values("t").len(), settings_warning(&rig)),
+            (0, String::new())
+        );
+    }
+}
+
+#[test]
+fn a_stricter_setting_applies_a_day_after_the_restore() {
+    let changes: [fn(&mut Rig); 3] = [
+        |rig| configure(rig, "retention.ms", Some("1h")),
+        |rig| configure(rig, "retention.bytes", Some("0")),
+        |rig| rig.settings.retention_total_bytes = 1,
+    ];
+    for change in changes {
+        let mut rig = rig(&[]);
+        rig.put("t", "x");
+        change(&mut rig);
+        let mut rig = restored(&rig, 0);
+        rig.later(HOUR * 12);
+        let mut rig = restarted(&rig);
+        rig.later(HOUR * 11);
+        assert_eq!(rig.values("t"), ["x"]);
+        assert!(settings_warning(&rig).contains("applies in 1 h 0 min"));
+        rig.later(HOUR);
+        assert_eq!(
+            (rig.values("t").len(), settings_warning(&rig)),
+            (0, String::new())
+        );
+    }
+}
+
+#[test]
+fn damaged_stored_settings_stop_only_a_restored_broker() {
+    let original = rig(&[]);
+    for (rig, starts) in [(&restored(&original, 0), false), (&original, true)] {
+        let file = rig
+            .mem
+            .open(Path::new("/data/startup-settings"), OpenMode::Write);
+        file.unwrap().set_len(20).unwrap();
+        assert_eq!(
+            Rig::start(rig.mem.kill(), rig.settings.clone()).is_ok(),
+            starts
+        );
+    }
+}
+
+#[test]
+fn a_continuous_backup_hides_no_failed_copy_and_can_be_overdue() {
+    let mut rig = rig(&[]);
+    let warning = |rig: &Rig| rig.broker.store.backup_warning(rig.now());
+    assert_eq!((warning(&rig), rig.stat("last_backup_ms")), (None, 0));
+    let continuous = format!(r#"{{"good_ms":7,"due_ms":{}}}"#, rig.now().wall_ms + 1000);
+    for (path, text) in [
+        (
+            "/data/last-backup",
+            r#"{"good_ms":5,"problem":"it\nfailed"}"#,
+        ),
+        ("/data/last-backup-continuous", &continuous),
+    ] {
+        let file = rig.mem.open(Path::new(path), OpenMode::CreateNew).unwrap();
+        file.write_all_at(text.as_bytes(), 0).unwrap();
+    }
+    assert_eq!(rig.stat("last_backup_ms"), 7);
+    assert_eq!(warning(&rig).unwrap(), "it failed");
+    rig.later(second() * 2);
+    assert!(warning(&rig).unwrap().contains("is overdue"));
+}
