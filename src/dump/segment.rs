@@ -437,6 +437,6 @@ impl Pass<'_> {
 }
 
 /// Base offsets of the logs in a directory, rising.
-pub(super) fn bases<F: Fs>(fs: &F, dir: &Path) -> std::io::Result<Vec<i64>> {
+pub(crate) fn bases<F: Fs>(fs: &F, dir: &Path) -> std::io::Result<Vec<i64>> {
     Ok(log_sizes(&fs.read_dir(dir)?).into_keys().collect())
 }
