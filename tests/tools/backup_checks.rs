@@ -169,6 +169,9 @@ fn status_shows_the_last_good_backup_and_a_failure_until_the_next_success() {
     let copy = made_by("backup", &dir);
     assert_eq!(shown(), [true, false]);
     assert!(!copy.data.join("last-backup").exists());
+    server.stop();
+    let log = Server::start(&dir.data, &[]).log();
+    assert!(!log.contains("ignored"), "{log}");
 
     // Permissions would not stop root.
     fs::create_dir(dir.data.join("last-backup.new")).unwrap();

@@ -9,7 +9,7 @@ use super::restore::read_json;
 use crate::fs::Fs;
 use crate::storage::Error;
 
-const STARTUP_SETTINGS: &str = "startup-settings";
+pub(super) const STARTUP_SETTINGS: &str = "startup-settings";
 
 /// The one stored setting that is a flag of its own.
 pub(crate) const TOTAL_BYTES: &str = "--retention-total-bytes";
