@@ -6,7 +6,7 @@ mod map;
 mod probe;
 mod read_ahead;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
 use std::ops::Range;
@@ -23,7 +23,8 @@ use read_ahead::ReadAhead;
 use super::fault::LoseDirty;
 use super::task::Task;
 use super::task::page_cache::{Queue, SharedFile};
-use super::{DirEntry, File, Fs, OpenMode, ReadAt, is_out_of_descriptors, is_read_only};
+use super::task::shared_syncs::SyncError;
+use super::{DirEntry, File, FileSync, Fs, OpenMode, ReadAt, is_out_of_descriptors, is_read_only};
 
 /// Makes every later sync on this thread succeed at once. For a broker whose files are deleted when it ends.
 #[cfg(feature = "cli")]
@@ -46,6 +47,8 @@ pub struct DiskFs;
 /// A file of it.
 #[derive(Debug)]
 pub struct DiskFile {
+    /// Set by the first background sync.
+    sync_error: OnceCell<SyncError>,
     file: SharedFile,
     read_ahead: RefCell<ReadAhead>,
 }
@@ -222,6 +225,21 @@ impl Fs for DiskFs {
     fn sync_and_close(&self, file: DiskFile) -> Task<io::Result<()>> {
         Task::on_thread(move || file.sync_data())
     }
+
+    fn spawn_syncs(&self, syncs: Vec<FileSync<DiskFile>>) -> Task<Vec<io::Result<()>>> {
+        if SKIPS_SYNCS.get() {
+            return Task::over(syncs.iter().map(|_| Ok(())).collect());
+        }
+        let detach =
+            |sync: FileSync<DiskFile>| Some(sync.file.upgrade()?.detached_sync(sync.pieces));
+        let syncs: Vec<_> = syncs.into_iter().map(detach).collect();
+        Task::on_thread(move || {
+            let results = syncs
+                .into_iter()
+                .map(|sync| sync.map_or(Ok(()), |run| run()));
+            results.collect()
+        })
+    }
 }
 
 impl ReadAt for DiskFile {
@@ -278,8 +296,29 @@ fn sync_opened(path: &Path, sync: impl FnOnce(&fs::File) -> io::Result<()>) -> i
 }
 
 impl DiskFile {
+    /// [`FileSync::run`] for another thread.
+    fn detached_sync(&self, pieces: Vec<(u64, u64)>) -> impl FnOnce() -> io::Result<()> + use<> {
+        let file = SharedFile::downgrade(&self.file);
+        let error = self.sync_error.get_or_init(SyncError::default).clone();
+        move || {
+            let Some(file) = file.upgrade() else {
+                return error.check();
+            };
+            for (position, len) in pieces {
+                error.record(&|| finish_writeback(&file, position, len))?;
+            }
+            error.record(&|| file.sync_data())
+        }
+    }
+
+    /// Follows each successful sync: a background sync may have received its error.
+    fn check_background_syncs(&self) -> io::Result<()> {
+        self.sync_error.get().map_or(Ok(()), SyncError::check)
+    }
+
     fn open(options: &OpenOptions, path: &Path) -> io::Result<Self> {
         Ok(Self {
+            sync_error: OnceCell::new(),
             file: SharedFile::new(options.open(path)?),
             read_ahead: RefCell::default(),
         })
@@ -317,7 +356,8 @@ impl File for DiskFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        run_sync(|| self.file.sync_data())
+        run_sync(|| self.file.sync_data())?;
+        self.check_background_syncs()
     }
 
     fn start_writeback(&self, position: u64, len: u64) {
@@ -335,11 +375,8 @@ impl File for DiskFile {
     }
 
     fn finish_writeback(&self, position: u64, len: u64) -> io::Result<()> {
-        match sys::finish_writeback(self.file.as_fd(), position, len) {
-            // Not every file system and sandbox has the call.
-            Err(e) if is_missing_call(&e) => self.file.sync_data(),
-            result => result,
-        }
+        finish_writeback(&self.file, position, len)?;
+        self.check_background_syncs()
     }
 
     fn drop_cache(&self) {
@@ -364,6 +401,14 @@ fn start_writeback(file: &fs::File, position: u64, len: u64) {
     if let Err(e) = sys::start_writeback(file.as_fd(), position, len) {
         // This is only a hint. The next fdatasync reports an error of the write itself.
         log::debug!("sync_file_range position={position} len={len} failed: {e}");
+    }
+}
+
+fn finish_writeback(file: &fs::File, position: u64, len: u64) -> io::Result<()> {
+    match sys::finish_writeback(file.as_fd(), position, len) {
+        // Not every file system and sandbox has the call.
+        Err(e) if is_missing_call(&e) => file.sync_data(),
+        result => result,
     }
 }
 

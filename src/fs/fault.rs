@@ -13,7 +13,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::task::Task;
-use super::{DirEntry, File, Fs, OpenMode, ReadAt};
+use super::{DirEntry, File, FileSync, Fs, OpenMode, ReadAt};
 
 /// What a file does when its fsync failed.
 pub trait LoseDirty {
@@ -347,6 +347,11 @@ where
 
     fn sync_and_close(&self, file: Self::File) -> Task<io::Result<()>> {
         self.plan.beside(move || file.sync_data())
+    }
+
+    fn spawn_syncs(&self, syncs: Vec<FileSync<Self::File>>) -> Task<Vec<io::Result<()>>> {
+        self.plan
+            .beside(move || syncs.iter().map(FileSync::run).collect())
     }
 }
 

@@ -40,6 +40,8 @@ pub struct MemFile {
     state: Rc<State>,
     file: SharedFile,
     is_writable: bool,
+    /// The file's write errors that this descriptor has reported, or that came before it was opened.
+    known_errors: Cell<u32>,
 }
 
 /// A mapping of such a file: it reads what the file holds at the moment.
@@ -163,6 +165,14 @@ impl MemFs {
         for_each_file(&self.state.root, &mut |file| file.write_back(choose));
     }
 
+    /// Loses a file's dirty pages, and returns whether it had any. As on Linux after another program has seen the error, each descriptor
+    /// that is open now reports it once, and no later one does.
+    #[cfg(test)]
+    pub(crate) fn fail_writeback(&self, path: &Path) -> bool {
+        let opened = self.open(path, OpenMode::Read);
+        opened.is_ok_and(|opened| opened.file.borrow_mut().fail_writeback())
+    }
+
     fn dir(&self, path: &Path) -> io::Result<SharedDir> {
         let mut dir = Rc::clone(&self.state.root);
         for part in path.components() {
@@ -201,7 +211,9 @@ impl MemFs {
     }
 
     fn handle(&self, file: SharedFile, is_writable: bool) -> MemFile {
+        let known_errors = Cell::new(file.borrow().write_errors);
         MemFile {
+            known_errors,
             state: Rc::clone(&self.state),
             file,
             is_writable,
@@ -431,6 +443,15 @@ impl Fs for MemFs {
 }
 
 impl MemFile {
+    fn report_write_errors(&self) -> io::Result<()> {
+        let errors = self.file.borrow().write_errors;
+        if self.known_errors.replace(errors) == errors {
+            Ok(())
+        } else {
+            Err(io::Error::from_raw_os_error(libc::EIO))
+        }
+    }
+
     fn check_writable(&self) -> io::Result<()> {
         if self.is_writable {
             Ok(())
@@ -503,7 +524,15 @@ impl File for MemFile {
         work::charge(work::SYNC);
         self.state.count_sync();
         self.file.borrow_mut().sync();
-        Ok(())
+        self.report_write_errors()
+    }
+
+    fn finish_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
+        // On an overlay, this call does not reach the file below either.
+        if self.state.ignores_sync_all.get() {
+            return Ok(());
+        }
+        self.report_write_errors()
     }
 
     fn start_writeback(&self, _position: u64, _len: u64) {}

@@ -34,6 +34,7 @@ use std::io;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
+use std::rc::Weak;
 
 use task::Task;
 
@@ -420,6 +421,36 @@ pub trait Fs: Clone + Debug + 'static {
     /// [`File::sync_data`] while the caller goes on; the file is closed then.
     fn sync_and_close(&self, file: Self::File) -> Task<io::Result<()>> {
         Task::over(file.sync_data())
+    }
+
+    /// Syncs open files in the background, one after another, and returns a result for each.
+    ///
+    /// It uses their own descriptors, because a new one does not report a failed write that any process has seen already. A descriptor
+    /// reports each failure once, so an implementation with threads must repeat it to the file's other syncs.
+    #[doc(hidden)]
+    fn spawn_syncs(&self, syncs: Vec<FileSync<Self::File>>) -> Task<Vec<io::Result<()>>> {
+        Task::over(syncs.iter().map(FileSync::run).collect())
+    }
+}
+
+/// One file of [`Fs::spawn_syncs`]. It does not keep the file open: an owner that closes it first must sync it itself.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct FileSync<T> {
+    pub(crate) file: Weak<T>,
+    /// Positions and lengths to write back one at a time before the sync, which keeps the disk's queue short.
+    pub(crate) pieces: Vec<(u64, u64)>,
+}
+
+impl<T: File> FileSync<T> {
+    fn run(&self) -> io::Result<()> {
+        let Some(file) = self.file.upgrade() else {
+            return Ok(());
+        };
+        for &(position, len) in &self.pieces {
+            file.finish_writeback(position, len)?;
+        }
+        file.sync_data()
     }
 }
 

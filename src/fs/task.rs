@@ -109,6 +109,33 @@ impl<T> fmt::Debug for Task<T> {
     }
 }
 
+/// Syncs of one descriptor from several threads.
+#[cfg(feature = "broker")]
+pub(super) mod shared_syncs {
+    use std::io;
+    use std::sync::{Arc, Mutex, PoisonError};
+
+    /// The first error of a descriptor's background syncs. The kernel reports it to only one caller, but it concerns all of them.
+    #[derive(Debug, Clone, Default)]
+    pub(in crate::fs) struct SyncError(Arc<Mutex<Option<i32>>>);
+
+    impl SyncError {
+        /// Runs a sync and keeps its error, or repeats an earlier one.
+        pub(in crate::fs) fn record(&self, sync: &dyn Fn() -> io::Result<()>) -> io::Result<()> {
+            let mut first = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(code) = *first {
+                return Err(io::Error::from_raw_os_error(code));
+            }
+            sync().inspect_err(|error| *first = error.raw_os_error().or(Some(libc::EIO)))
+        }
+
+        /// Waits for a running sync, and fails if any has failed.
+        pub(in crate::fs) fn check(&self) -> io::Result<()> {
+            self.record(&|| Ok(()))
+        }
+    }
+}
+
 /// Read-ahead and writeback, whose only effect is on the page cache. Their threads share open files with the loop.
 #[cfg(feature = "broker")]
 pub(super) mod page_cache {

@@ -25,6 +25,7 @@ const INJECTORS: &[Injector] = &[
     (1000, lose_directory),
     (1500, turn_read_only),
     (300, fill_disk),
+    (60, fail_writeback),
     (150, |Machine { sim, .. }| {
         sim.disk.borrow_mut().next_sync_ms = sim.pick(&[50, 1500, 8000, 61_000]);
     }),
@@ -205,6 +206,20 @@ fn fill_disk(Machine { sim, fs, .. }: &mut Machine) {
     sim.disk.borrow_mut().has_failed = true;
     fs.inner()
         .set_capacity(Some(fs.inner().used_bytes() + sim.random(0..10_000)));
+}
+
+/// The kernel fails to write some segments, and another program sees the errors first.
+fn fail_writeback(Machine { sim, fs, .. }: &mut Machine) {
+    let files = fs.inner();
+    for path in list(files, Path::new("/data")).flat_map(|directory| list(files, &directory)) {
+        let is_chosen = path.to_string_lossy().contains(".log") && sim.one_in(4);
+        if sim.sometimes("failed writeback", is_chosen && files.fail_writeback(&path)) {
+            sim.trace(format_args!("FAULT writeback of {}", path.display()));
+            sim.disk.borrow_mut().has_failed = true;
+            sim.disk.borrow_mut().is_broken = true;
+            sim.allow_loss();
+        }
+    }
 }
 
 fn turn_read_only(Machine { sim, fs, .. }: &mut Machine) {

@@ -383,7 +383,7 @@ fn a_failed_background_sync_counts_even_if_another_sync_has_overtaken_it() {
         .get(key)
         .unwrap()
         .log
-        .sync_target();
+        .sync_target(4096);
     rig.put("a/0", &"x".repeat(50_000));
     let log = &mut rig.broker.store.partitions.get_mut(key).unwrap().log;
     assert_eq!(log.recovery_point(), 2);

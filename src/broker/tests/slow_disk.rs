@@ -122,3 +122,43 @@ fn a_deleted_topic_leaves_no_file_that_was_just_being_made() {
     rig.settle();
     assert!(!rig.mem.exists(Path::new("/data/a-0")).unwrap());
 }
+
+#[test]
+fn a_sealed_segment_whose_writeback_failed_does_not_count_as_durable() {
+    for is_closed in [false, true] {
+        let mut rig = Rig::new(FsyncPolicy::Never);
+        rig.mem.ignore_sync_all();
+        rig.create("a", 1, &[("segment.bytes", "14")]);
+        rig.put("a", "x");
+        rig.put("a", "y");
+        let segment = Path::new("/data/a-0/00000000000000000000.log");
+        assert!(rig.mem.fail_writeback(segment));
+        if is_closed {
+            rig.broker.let_go_descriptors();
+        }
+        rig.later(Duration::from_secs(10));
+        assert_eq!(rig.stat("read_only_partitions"), 1);
+        assert!(matches!(rig.sync(), Response::Error(_)));
+    }
+}
+
+#[test]
+fn compaction_keeps_its_sources_if_the_writeback_of_its_output_failed() {
+    let mut rig = rig(FsyncPolicy::Always);
+    rig.mem.ignore_sync_all();
+    rig.create("a", 1, &[("cleanup.policy", "compact")]);
+    rig.put_keyed("a", "once", Some("kept"));
+    for _ in 0..20 {
+        rig.put_keyed("a", "often", Some("replaced"));
+    }
+    rig.fs.put_off(3);
+    let output = Path::new("/data/a-0/00000000000000000000.log.cleaned");
+    let mut has_failed = false;
+    for _ in 0..500 {
+        rig.pass(100 * STEP);
+        rig.broker.tick(&rig.clock);
+        has_failed |= rig.mem.fail_writeback(output);
+    }
+    assert!(has_failed);
+    assert_eq!(rig.crashed().values("a")[0], "kept");
+}

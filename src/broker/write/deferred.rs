@@ -5,7 +5,6 @@
 //! flush together, which syncs whatever is left and decides on the appends. Anything unusual, such as an error or another client's append
 //! to one of them, only makes them join early.
 
-use std::io;
 use std::time::Duration;
 
 use crate::api::PartitionKey;
@@ -13,10 +12,11 @@ use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::is_internal;
 use crate::broker::store::Store;
 use crate::clock::Clock;
-use crate::fs::task::Task;
-use crate::fs::{File, Fs, OpenMode};
+use crate::fs::Fs;
+use crate::storage::Log;
 use crate::storage::journal::WRITE_BYTES_MAX;
-use crate::storage::{Log, SyncTarget};
+
+use super::parallel::Syncs;
 
 /// The syncs start when so many bytes are gathered, or after so many turns.
 const GATHER_BYTES_MAX: u64 = 8 << 20;
@@ -40,14 +40,6 @@ pub(crate) enum Deferral {
     Sync,
     /// Flush them now.
     End,
-}
-
-/// The syncs of one thread. A file that it could not open has no result.
-#[derive(Debug)]
-struct Syncs {
-    started: Duration,
-    targets: Vec<(PartitionKey, SyncTarget)>,
-    task: Task<Vec<Option<io::Result<()>>>>,
 }
 
 /// The partitions whose unflushed appends came from bulk connections.
@@ -144,38 +136,13 @@ impl<F: Fs> Store<F> {
             let bytes = self.unsynced_bytes(key);
             if bytes <= room && (bytes <= small || keys.len() == 1) {
                 room -= bytes;
-            } else if let Some(log) = self.log(key) {
-                let (path, target) = log.deferred_sync_target();
-                large.push((path, (key, target)));
+            } else {
+                large.push(key);
             }
         }
         let shares = large.chunks(large.len().div_ceil(TASKS_MAX).max(1));
-        let syncs = shares.map(|share| {
-            let (paths, targets): (Vec<_>, _) = share.iter().cloned().unzip();
-            let task = self.fs.spawn(move |fs| {
-                let files = paths.iter().map(|path| fs.open(path, OpenMode::Read));
-                files.map(|file| Some(file.ok()?.sync_data())).collect()
-            });
-            Syncs {
-                started,
-                targets,
-                task,
-            }
-        });
-        syncs.collect()
-    }
-
-    fn finish_syncs(&mut self, syncs: Syncs, clock: &dyn Clock) {
-        let results = syncs.task.wait();
-        let now = clock.mono();
-        for ((key, target), result) in syncs.targets.into_iter().zip(results) {
-            if let Some(result) = result
-                && self
-                    .sync_log(key, now, |log| log.finish_deferred_sync(target, result))
-                    .is_ok()
-            {
-                self.stats.note_sync(now.saturating_sub(syncs.started));
-            }
-        }
+        shares
+            .map(|share| self.spawn_syncs(share, started))
+            .collect()
     }
 }

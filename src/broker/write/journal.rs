@@ -7,8 +7,8 @@ use crate::api::{PartitionKey, SmallList};
 use crate::broker::partition::Partition;
 use crate::broker::store::Store;
 use crate::clock::{Clock, stopwatch};
+use crate::fs::Fs;
 use crate::fs::task::Task;
-use crate::fs::{Fs, OpenMode};
 use crate::storage::data_dir::FORMAT_3;
 use crate::storage::journal::{self, Contents, Journal};
 use crate::storage::{Error, FsyncPolicy, Log, SyncTarget};
@@ -214,21 +214,16 @@ impl<F: Fs> Store<F> {
         let State::Open(journal) = &mut self.journal.state else {
             return Ok(());
         };
-        let piece = (self.journal.file_bytes / CHECKPOINT_PIECES) as u64;
+        let piece = self.journal.file_bytes / CHECKPOINT_PIECES;
         let checkpoint = self.journal.checkpoint.get_or_insert_with(|| {
             journal.switch();
             let keys = self.partitions.keys_of(needs_journal);
             let targets = keys.into_iter().filter_map(|key| {
-                let (path, target) = self.partitions.get(key)?.log.sync_target();
-                Some(((path, target), (key, target)))
+                let (sync, target) = self.partitions.get(key)?.log.sync_target(piece);
+                Some((sync, (key, target)))
             });
-            let (files, targets): (Vec<_>, _) = targets.unzip();
-            let task = self.fs.spawn(move |fs| {
-                files
-                    .iter()
-                    .map(|(path, target)| target.sync(&fs.open(path, OpenMode::Read)?, piece))
-                    .collect()
-            });
+            let (syncs, targets) = targets.unzip();
+            let task = self.fs.spawn_syncs(syncs);
             Checkpoint { targets, task }
         });
         if !checkpoint.task.is_over() {

@@ -8,6 +8,7 @@ pub(super) mod durability;
 mod flush;
 pub(super) mod journal;
 mod message_sets;
+pub(super) mod parallel;
 mod reactions;
 pub(super) mod route;
 pub(super) mod state_log;

@@ -12,6 +12,24 @@ fn it_passes_the_conformance_tests() {
 }
 
 #[test]
+fn an_error_that_a_background_sync_received_fails_the_other_syncs_of_its_descriptor() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = DiskFs.open(&dir.path().join("f"), OpenMode::CreateNew);
+    let file = file.unwrap();
+    file.detached_sync(vec![(0, 1)])().unwrap();
+    file.sync_data().unwrap();
+    let full = || Err(io::Error::from_raw_os_error(libc::ENOSPC));
+    file.sync_error.get().unwrap().record(&full).unwrap_err();
+    for result in [
+        file.sync_data(),
+        file.finish_writeback(0, 1),
+        file.detached_sync(Vec::new())(),
+    ] {
+        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+}
+
+#[test]
 fn a_lock_that_was_dropped_is_free_though_a_child_has_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("LOCK");

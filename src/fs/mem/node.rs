@@ -32,6 +32,8 @@ pub(super) struct FileNode {
     lengths: Vec<u64>,
     /// Lengths of the mappings that are alive.
     maps: Vec<u64>,
+    /// How often its writeback has failed outside a sync.
+    pub(super) write_errors: u32,
     /// When it was last written to.
     pub(super) modified_ms: Option<i64>,
 }
@@ -147,6 +149,15 @@ impl FileNode {
     /// What a failed fsync does: what it was to write counts as written.
     pub(super) fn lose_dirty(&mut self) {
         self.lost.append(&mut self.dirty);
+    }
+
+    /// Loses the dirty pages, and returns whether there were any.
+    #[cfg(test)]
+    pub(super) fn fail_writeback(&mut self) -> bool {
+        let is_dirty = !self.dirty.is_empty();
+        self.write_errors += u32::from(is_dirty);
+        self.lose_dirty();
+        is_dirty
     }
 
     /// Clean pages are read from the disk again.

@@ -12,7 +12,7 @@ use std::rc::{Rc, Weak};
 
 use crate::format::batch::BatchHead;
 use crate::fs::task::Task;
-use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
+use crate::fs::{File, FileSync, Fs, OpenMode, is_out_of_descriptors};
 
 use super::batches::Judge;
 use super::chunk::{Ask, Chunk, Key, Place, Seen};
@@ -81,6 +81,8 @@ pub(in crate::storage) struct Merge<F: Fs> {
     stage: Stage,
     /// Work that the disk is busy with; the next step waits for it.
     work: Option<Task<Result<(), Error>>>,
+    /// The sync of the output, during [`Stage::Prepare`].
+    sync: Option<Task<Vec<io::Result<()>>>>,
     /// Files of the sources that readers may still send from.
     in_use: Vec<Weak<F::File>>,
     /// [`Chunk::live_transactions`] before the first source, for reading it a second time.
@@ -127,6 +129,7 @@ impl<F: Fs> Merge<F> {
             counted: CleanStats::default(),
             stage,
             work: None,
+            sync: None,
             in_use: Vec::new(),
             live_at_start: BTreeSet::new(),
             stores_append_times: false,
@@ -202,7 +205,7 @@ impl<F: Fs> Log<F> {
         merge: &mut Merge<F>,
     ) -> Option<Replaced<F::File>> {
         // This waits for the work.
-        drop(merge.work.take());
+        drop((merge.work.take(), merge.sync.take()));
         if !self.health.takes_appends() && !self.health.waits_for_room() {
             return None;
         }
@@ -249,7 +252,12 @@ impl<F: Fs> Log<F> {
                     merge.stage = Stage::Prepare;
                 }
             }
-            Stage::Prepare => self.prepare(merge),
+            Stage::Prepare => {
+                if !self.sync_output(merge)? {
+                    return Ok(CleanProgress::Waiting);
+                }
+                self.prepare(merge);
+            }
             // The remaining stages put the cleaned segment, which is durable, in the place of its sources.
             Stage::Announce if self.renames.is_renaming() => return Ok(CleanProgress::Waiting),
             // Retention failed in the middle, and tries again some time.
@@ -327,6 +335,25 @@ impl<F: Fs> Log<F> {
             }
         }));
         true
+    }
+
+    /// Syncs the output in the background. Returns whether that has finished.
+    fn sync_output(&self, merge: &mut Merge<F>) -> Result<bool, Error> {
+        let mut task = merge.sync.take().unwrap_or_else(|| {
+            self.context.fs.spawn_syncs(vec![FileSync {
+                file: Rc::downgrade(&merge.output.log),
+                pieces: Vec::new(),
+            }])
+        });
+        if !task.is_over() {
+            merge.sync = Some(task);
+            return Ok(false);
+        }
+        let path = segment_file(&self.dir, merge.output.base, "log.cleaned");
+        for result in task.wait() {
+            result.map_err(Error::io("fdatasync", &path))?;
+        }
+        Ok(true)
     }
 
     /// Begins to make everything durable that must be before the first source loses its name.
@@ -431,10 +458,7 @@ impl<F: Fs> Log<F> {
     /// later.
     fn replace(&mut self, merge: &mut Merge<F>, now_ms: i64) -> Result<(), Error> {
         let (base, bytes) = (merge.output.base, merge.output.bytes());
-        // The sync went through another handle; failed writes are reported on this one.
         let path = segment_file(&self.dir, base, "log.cleaned");
-        let written = merge.output.log.finish_writeback(0, bytes);
-        written.map_err(Error::io("fdatasync", &path))?;
         let name = SealedName {
             size: bytes,
             upper: self.sealed_end(merge.last()),

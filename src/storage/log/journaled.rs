@@ -1,13 +1,11 @@
 //! Records that are durable in the journal, but not yet in their segment, and background syncs of the active segment.
 
 use std::io;
-use std::path::PathBuf;
 
-use crate::fs::{File, Fs, ReadAt, is_out_of_descriptors};
+use crate::fs::{FileSync, Fs, ReadAt};
 use crate::storage::Error;
 use crate::storage::data_dir::TopicUuid;
 use crate::storage::journal::{Entry, Journal};
-use crate::storage::names::segment_file;
 
 use super::Log;
 use super::marks::Mark;
@@ -16,21 +14,7 @@ use super::marks::Mark;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SyncTarget {
     log: u64,
-    /// The position of the first unsynced byte.
-    start: u64,
     end: Mark,
-}
-
-impl SyncTarget {
-    /// Syncs the segment, with at most `piece` of its journaled bytes in the disk's queue at a time.
-    pub(crate) fn sync(&self, file: &impl File, piece: u64) -> io::Result<()> {
-        let mut position = self.start;
-        while position + piece < self.end.position {
-            file.finish_writeback(position, piece)?;
-            position += piece;
-        }
-        file.sync_data()
-    }
 }
 
 impl<F: Fs> Log<F> {
@@ -116,14 +100,14 @@ impl<F: Fs> Log<F> {
         self.marks.note_synced(self.marks.durable());
     }
 
-    /// The file to sync in the background, and the argument for [`Self::finish_background_sync`].
-    pub(crate) fn sync_target(&self) -> (PathBuf, SyncTarget) {
-        let target = SyncTarget {
-            log: self.id,
-            start: self.marks.synced().position,
-            end: self.marks.durable(),
-        };
-        (segment_file(&self.dir, self.active.base, "log"), target)
+    /// A background sync of the journaled records, with at most `piece` of their bytes in the disk's queue at a time, and the argument
+    /// for [`Self::finish_background_sync`].
+    pub(crate) fn sync_target(&self, piece: usize) -> (FileSync<F::File>, SyncTarget) {
+        let (end, len) = (self.marks.durable(), piece as u64);
+        let starts = self.marks.synced().position..end.position.saturating_sub(len);
+        let pieces = starts.step_by(piece).map(|start| (start, len));
+        let sync = self.active.log.background_sync(pieces.collect());
+        (sync, SyncTarget { log: self.id, end })
     }
 
     /// The written bytes of the active segment that are not durable.
@@ -133,13 +117,21 @@ impl<F: Fs> Log<F> {
     }
 
     /// [`Self::sync_target`] for everything written, and for [`Self::finish_deferred_sync`].
-    pub(crate) fn deferred_sync_target(&self) -> (PathBuf, SyncTarget) {
-        let (path, target) = self.sync_target();
+    pub(crate) fn deferred_sync_target(&self) -> (FileSync<F::File>, SyncTarget) {
+        let sync = self.active.log.background_sync(Vec::new());
         let end = self.marks.written();
-        (path, SyncTarget { end, ..target })
+        (sync, SyncTarget { log: self.id, end })
     }
 
-    /// Takes the result of a background sync of unacknowledged records. If the log has changed since, it still needs a sync.
+    /// Whether a sync of the active segment is all that [`Log::sync`] has to do.
+    pub(crate) fn needs_only_active_sync(&self) -> bool {
+        self.health.takes_appends()
+            && self.buffer.is_empty()
+            && !self.marks.is_durable()
+            && !self.has_background()
+    }
+
+    /// Takes the result of a background sync of everything written. If the log has changed since, it still needs a sync.
     pub(crate) fn finish_deferred_sync(
         &mut self,
         target: SyncTarget,
@@ -149,14 +141,14 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         self.synced(result)?;
-        if target.end == self.marks.written() && self.buffer.is_empty() {
-            // This also asks the writing descriptor, which may be the only one to report a failed write.
-            self.synced_with_all()?;
+        if target.end == self.marks.written() && self.needs_only_active_sync() {
+            self.conclude_sync(self.active.log.confirm_sync())?;
+            self.note_durable();
         }
         Ok(())
     }
 
-    /// Takes the result of a sync through another descriptor. After an error, the log still needs its journal entries.
+    /// Takes the result of a background sync of journaled records. After an error, the log still needs its journal entries.
     pub(crate) fn finish_background_sync(
         &mut self,
         target: SyncTarget,
@@ -167,16 +159,12 @@ impl<F: Fs> Log<F> {
         if target.log != self.id || target.end.offset <= self.recovery_point() && !may_have_lost {
             return Ok(());
         }
-        // A failed write that this log has already seen is not reported to a new descriptor.
-        if !self.health.takes_appends() || result.as_ref().is_err_and(is_out_of_descriptors) {
+        // Another sync of this descriptor may have received the error.
+        if !self.health.takes_appends() {
             return self.sync_journaled();
         }
         self.note_rest()?;
         self.synced(result)?;
-        // If another process saw a failed write first, only the writing descriptor still reports it. Beyond the end there is nothing to wait for.
-        if let Some(file) = self.active.log.get_open() {
-            self.synced(file.finish_writeback(u32::MAX.into(), 1))?;
-        }
         self.marks.note_synced(target.end);
         Ok(())
     }

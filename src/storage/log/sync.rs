@@ -15,7 +15,7 @@ use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 use super::Log;
 use crate::storage::Error;
 use crate::storage::data_dir::replace_whole;
-use crate::storage::names::{APPEND_TIMES, SEGMENT_SUFFIXES, segment_file};
+use crate::storage::names::{APPEND_TIMES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
 
@@ -33,8 +33,12 @@ pub(in crate::storage) struct UnsyncedSegment<F: Fs> {
 enum Syncing {
     /// Of so many new names, with the times of last appends.
     Names(usize, Task<Result<(), Error>>),
-    /// Of the sealed segment with that base.
-    Segment(i64, Task<Result<FailedIndexes, Error>>),
+    /// Of the sealed segment with that base: of its log, and of its indexes.
+    Segment(
+        i64,
+        Task<Vec<io::Result<()>>>,
+        Task<Result<FailedIndexes, Error>>,
+    ),
 }
 
 /// Suffixes of indexes whose sync failed, and why.
@@ -91,8 +95,9 @@ impl<F: Fs> Unsynced<F> {
 
     /// Does not wait for the sync of a segment: the log is being deleted.
     pub(super) fn leave(&mut self) {
-        if let Some(Syncing::Segment(_, work)) = self.syncing.take() {
-            work.leave();
+        if let Some(Syncing::Segment(_, log, indexes)) = self.syncing.take() {
+            log.leave();
+            indexes.leave();
         }
     }
 }
@@ -128,16 +133,20 @@ impl<F: Fs> Log<F> {
             let work = fs.spawn(move |fs| sync_names(fs, &dir, &times));
             return Some(Syncing::Names(self.unsynced.names, work));
         }
-        let base = self.unsynced.segments.front()?.files.base;
-        let work = fs.spawn(move |fs| sync_segment(fs, &dir, base));
-        Some(Syncing::Segment(base, work))
+        let files = &self.unsynced.segments.front()?.files;
+        let base = files.base;
+        let log = fs.spawn_syncs(vec![files.log.background_sync(Vec::new())]);
+        let indexes = fs.spawn(move |fs| sync_index_files(fs, &dir, base));
+        Some(Syncing::Segment(base, log, indexes))
     }
 
     /// Whether [`Log::background`] only has to wait for the disk.
     pub fn is_syncing(&mut self) -> bool {
         match &mut self.unsynced.syncing {
             Some(Syncing::Names(_, work)) => !work.is_over(),
-            Some(Syncing::Segment(_, work)) => !work.is_over(),
+            Some(Syncing::Segment(_, log, indexes)) => {
+                [log.is_over(), indexes.is_over()].contains(&false)
+            }
             None => false,
         }
     }
@@ -184,18 +193,21 @@ impl<F: Fs> Log<F> {
                     Ok(())
                 }
             },
-            Some(Syncing::Segment(base, work)) => match work.wait() {
-                // The open handles need neither a descriptor nor the name, which retention may be changing.
-                Err(error) if error.is_out_of_descriptors() || error.is_not_found() => {
-                    let front = self.unsynced.segments.front();
-                    let is_there = front.is_some_and(|segment| segment.files.base == base);
-                    if is_there { self.sync_oldest() } else { Ok(()) }
+            Some(Syncing::Segment(base, log, indexes)) => {
+                let path = segment_file(&self.dir, base, "log");
+                for result in log.wait() {
+                    result
+                        .inspect_err(|error| self.turn_read_only("a sync", error))
+                        .map_err(Error::io("fdatasync", &path))?;
                 }
-                result => {
-                    let failed_indexes = self.check_sync(result)?;
-                    self.note_segment_synced(base, failed_indexes)
+                if let Ok(failed_indexes) = indexes.wait() {
+                    return self.note_segment_synced(base, failed_indexes);
                 }
-            },
+                // The open files need no new descriptor.
+                let front = self.unsynced.segments.front();
+                let is_there = front.is_some_and(|segment| segment.files.base == base);
+                if is_there { self.sync_oldest() } else { Ok(()) }
+            }
         }
     }
 
@@ -205,9 +217,7 @@ impl<F: Fs> Log<F> {
         let Some(segment) = self.unsynced.segments.pop_front_if(is_it) else {
             return Ok(());
         };
-        // The sync went through another handle; failed writes are reported on this one.
-        let bytes = self.segments.get(&base).map_or(0, |sealed| sealed.bytes);
-        self.synced(segment.files.log.finish_writeback(0, bytes))?;
+        self.synced(segment.files.log.confirm_sync())?;
         for (suffix, error) in failed {
             self.health.unindexed.insert(base);
             self.drop_index(&segment_file(&self.dir, base, suffix), &error);
@@ -349,16 +359,17 @@ fn sync_names<F: Fs>(fs: &F, dir: &Path, times: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Syncs the files of a sealed segment. An index that is not there needs none.
-fn sync_segment<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<FailedIndexes, Error> {
+/// Syncs the indexes that a sealed segment has; fails only without a free descriptor. A new descriptor may miss a failed write, but an
+/// index is checked against its log.
+fn sync_index_files<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<FailedIndexes, Error> {
     let mut failed = Vec::new();
-    for suffix in SEGMENT_SUFFIXES {
+    for suffix in ["index", "timeindex"] {
         let path = segment_file(dir, base, suffix);
         let synced = fs
             .open(&path, OpenMode::Read)
             .and_then(|file| file.sync_data());
         match synced {
-            Err(error) if suffix == "log" || is_out_of_descriptors(&error) => {
+            Err(error) if is_out_of_descriptors(&error) => {
                 return Err(Error::io("fdatasync", &path)(error));
             }
             Err(error) if error.kind() != io::ErrorKind::NotFound => failed.push((suffix, error)),

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::rc::{Rc, Weak};
 
 use crate::fs::task::Task;
-use crate::fs::{File, Fs, OpenMode, is_no_file, is_out_of_descriptors};
+use crate::fs::{File, FileSync, Fs, OpenMode, is_no_file, is_out_of_descriptors};
 
 /// At least so many files stay open, however few the process may have.
 const OPEN_MIN: usize = 8;
@@ -199,7 +199,23 @@ impl<F: Fs> SegmentFile<F> {
         Ok(())
     }
 
-    /// [`File::finish_writeback`], after the file was synced through another handle or with its file system.
+    /// A sync for [`Fs::spawn_syncs`]. Closing a log syncs it instead, so the result counts only together with [`Self::tell_failure`].
+    pub(in crate::storage) fn background_sync(&self, pieces: Vec<(u64, u64)>) -> FileSync<F::File> {
+        let file = self
+            .get_open()
+            .as_ref()
+            .map_or_else(Weak::new, Rc::downgrade);
+        FileSync { file, pieces }
+    }
+
+    /// Completes a successful [`Self::background_sync`] that covered every write.
+    pub(in crate::storage) fn confirm_sync(&self) -> io::Result<()> {
+        self.file.tell_failure()?;
+        self.file.is_unsynced.set(false);
+        Ok(())
+    }
+
+    /// [`File::finish_writeback`], after the file was synced with its file system.
     pub(in crate::storage) fn finish_writeback(&self, position: u64, len: u64) -> io::Result<()> {
         self.file.tell_failure()?;
         if let Some(file) = self.get_open() {

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 
 use crate::format::EntryHead;
 use crate::fs::{File, Fs, OpenMode};
@@ -21,7 +22,7 @@ const WRITEBACK_BYTES: u64 = 1024 * 1024;
 #[derive(Debug)]
 pub(in crate::storage) struct Output<F: Fs> {
     pub(in crate::storage) base: i64,
-    pub(in crate::storage) log: F::File,
+    pub(in crate::storage) log: Rc<F::File>,
     pub(in crate::storage) written: u64,
     writeback_from: u64,
     /// Up to here the disk has it.
@@ -37,7 +38,7 @@ impl<F: Fs> Output<F> {
         log.set_len(0)?;
         Ok(Self {
             base,
-            log,
+            log: Rc::new(log),
             written: 0,
             writeback_from: 0,
             on_disk: 0,
@@ -83,7 +84,7 @@ impl<F: Fs> Output<F> {
     }
 }
 
-/// Writes the indexes of a cleaned segment, and syncs its files and their names.
+/// Writes the indexes of a cleaned segment whose log is synced, and syncs them and all names.
 pub(in crate::storage) fn make_durable<F: Fs>(
     fs: &F,
     dir: &Path,
@@ -91,10 +92,6 @@ pub(in crate::storage) fn make_durable<F: Fs>(
     rows: &RowBuilder,
 ) -> Result<(), Error> {
     let path = |suffix: &str| segment_file(dir, base, &format!("{suffix}.cleaned"));
-    let log = path("log");
-    fs.open(&log, OpenMode::Write)
-        .and_then(|file| file.sync_data())
-        .map_err(Error::io("fdatasync", &log))?;
     write_rows(fs, &path("index"), &rows.offset_rows)
         .map_err(Error::io("write", &path("index")))?;
     write_rows(fs, &path("timeindex"), &rows.time_rows)

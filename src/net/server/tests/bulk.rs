@@ -76,6 +76,17 @@ fn a_failed_bulk_sync_refuses_its_records() {
 }
 
 #[test]
+fn a_bulk_sync_on_an_overlay_learns_of_an_error_that_another_program_saw_first() {
+    let (mut rig, files, bulk) = syncing();
+    files.inner().ignore_sync_all();
+    let segment = "/data/t-0/00000000000000000000.log";
+    assert!(files.inner().fail_writeback(segment.as_ref()));
+    finish_sync(&mut rig);
+    assert!(bulk.text().starts_with("ERR"));
+    assert!(!is_readable(&mut rig));
+}
+
+#[test]
 fn a_request_that_depends_on_bulk_appends_has_them_flushed() {
     let quota = "SECURITY quota default - consumer_byte_rate 1000000\n";
     for request in ["PUT t small\n", "SYNC\n", "DELETE t\n", quota] {
