@@ -133,6 +133,14 @@ impl<F: Fs> Store<F> {
         }
     }
 
+    /// Journals the turn's appends ahead of the flush, for a state log that must be durable now. The others share that sync.
+    pub(in crate::broker) fn journal_unflushed(&mut self, clock: &dyn Clock) {
+        if matches!(self.journal.state, State::Open(_)) {
+            let dirty: SmallList<_> = self.durability.dirty.keys.iter().copied().collect();
+            self.journal_appends(&dirty, clock);
+        }
+    }
+
     fn write_journaled(&mut self, key: PartitionKey) -> Option<bool> {
         let State::Open(journal) = &mut self.journal.state else {
             return None;

@@ -67,7 +67,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 self.store_data(settling, clock);
             }
         }
-        if self.store_records(&all, now).is_err() {
+        if self.store_records(&all, clock).is_err() {
             return Vec::new();
         }
         for settling in &mut all {
@@ -107,10 +107,11 @@ impl<F: Fs> Coordinator<'_, F> {
         if all.is_empty() {
             return Ok(());
         }
+        let clock = ManualClock::new(now);
         for settling in &mut all {
-            self.store_data(settling, &ManualClock::new(now));
+            self.store_data(settling, &clock);
         }
-        self.store_records(&all, now)
+        self.store_records(&all, &clock)
     }
 
     /// Step 1. A batch that fails here was never acknowledged, so the decision does not depend on it.
@@ -131,7 +132,11 @@ impl<F: Fs> Coordinator<'_, F> {
             let found = self.store.partitions.get(key);
             found.is_some_and(|found| found.unflushed.is_some() && found.log.is_dirty())
         });
-        if dirty.len() > 1 {
+        // Plain appends to these partitions can share the sync of the decision.
+        let has_data = |&key: &PartitionKey| {
+            self.store.written(key).is_ok() && self.store.has_unsynced_transaction(key)
+        };
+        if dirty.iter().any(has_data) {
             self.store.journal_appends(&dirty, clock);
             self.store.prepare_syncs(&dirty);
         }
@@ -151,7 +156,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Steps 2 and 4.
-    fn store_records(&mut self, all: &[Settling], now: Now) -> Result<(), RequestError> {
+    fn store_records(&mut self, all: &[Settling], clock: &dyn Clock) -> Result<(), RequestError> {
         self.store.check_state_logs()?;
         let records = all
             .iter()
@@ -160,6 +165,7 @@ impl<F: Fs> Coordinator<'_, F> {
         if records.is_empty() && !all.is_empty() {
             return Ok(());
         }
+        let now = clock.now();
         // Before the records, whose sync they share: an id may be in use again.
         for id in std::mem::take(&mut self.transactions.tombstones) {
             if self.store.state_partition(STATE).is_some() {
@@ -174,14 +180,15 @@ impl<F: Fs> Coordinator<'_, F> {
         if records.is_empty() {
             return Ok(());
         }
-        self.store_state(STATE, now)
+        self.store_state(STATE, clock)
     }
 
     /// Writes a state log now, and syncs it unless the policy is `never`.
-    fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), RequestError> {
+    fn store_state(&mut self, log: StateLog, clock: &dyn Clock) -> Result<(), RequestError> {
         let Some(key) = self.store.state_partition(log) else {
             return self.store.check_state_logs();
         };
+        self.store.journal_unflushed(clock);
         self.store.written(key)?;
         if self.store.settings.fsync == FsyncPolicy::Never {
             // Markers follow at once, and a log that fails keeps only what is published.
@@ -189,7 +196,7 @@ impl<F: Fs> Coordinator<'_, F> {
             return self.store.check_state_logs();
         }
         self.store
-            .sync_state(log, self.store.state_end_offset(log), now)
+            .sync_state(log, self.store.state_end_offset(log), clock.now())
     }
 
     /// Old and new decisions have a budget each, so that a large transaction neither starves nor delays the small ones.
@@ -271,7 +278,7 @@ impl<F: Fs> Coordinator<'_, F> {
         mut all: Vec<Settling>,
         clock: &dyn Clock,
     ) {
-        if self.settle_offsets(&all, clock.now()).is_err() {
+        if self.settle_offsets(&all, clock).is_err() {
             return;
         }
         for settling in &mut all {
@@ -334,16 +341,16 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Step 4: drops the staged offsets that this flush committed, or replaced by a plain commit.
-    fn settle_offsets(&mut self, all: &[Settling], now: Now) -> Result<(), RequestError> {
+    fn settle_offsets(&mut self, all: &[Settling], clock: &dyn Clock) -> Result<(), RequestError> {
         for Settling { id, .. } in all {
             let txn = self.transactions.get(id);
             if txn.is_some_and(|txn| txn.offsets.values().any(|staged| staged.is_obsolete)) {
-                self.store_state(OFFSETS, now)?;
+                self.store_state(OFFSETS, clock)?;
                 self.transactions
                     .retain_offsets(id, |_, staged| !staged.is_obsolete);
             }
         }
-        self.store_records(all, now)
+        self.store_records(all, clock)
     }
 }
 
