@@ -53,6 +53,12 @@ impl<K: Ord + Clone> Deadlines<K> {
             .map(|(_, key)| key)
     }
 
+    /// The keys whose deadlines have come, earliest first.
+    pub(super) fn all_due(&self, now: Duration) -> impl Iterator<Item = &K> {
+        let entries = self.by_time.iter();
+        entries.map_while(move |(due, key)| (*due <= now).then_some(key))
+    }
+
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<K> {
         let key = self.first_due(now)?.clone();
         self.remove(&key);

@@ -49,7 +49,7 @@ Examples:
 
 What OK means for a record. A killed broker process loses no record under any policy.
   --fsync always  the record is on disk; a power cut does not lose it
-  --fsync <n>ms   the record is written; a power cut can lose the last n ms, plus the time of one sync
+  --fsync <n>ms   the record is written; a power cut can lose the last n ms, plus one sync per 32 partitions
   --fsync never   the record is written; a power cut can lose all records that the kernel has not yet put on disk
 
 Flags that take BYTES accept units, as in 64MiB or 10GB. So do sizes of --config; its times accept units such as ms, h and d, as in retention.ms=7d.

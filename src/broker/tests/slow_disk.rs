@@ -162,3 +162,21 @@ fn compaction_keeps_its_sources_if_the_writeback_of_its_output_failed() {
     assert!(has_failed);
     assert_eq!(rig.crashed().values("a")[0], "kept");
 }
+
+#[test]
+fn due_partitions_are_synced_in_groups_and_a_failure_stays_with_its_partition() {
+    let mut rig = Rig::new(FsyncPolicy::EveryMs(100));
+    rig.create("a", 33, &[]);
+    for partition in 0..33 {
+        rig.put(&format!("a/{partition}"), "x");
+    }
+    let segment = Path::new("/data/a-7/00000000000000000000.log");
+    assert!(rig.mem.fail_writeback(segment));
+    rig.fs.put_off(9);
+    let keys = rig.broker.store.partitions.keys();
+    assert_eq!(rig.broker.store.sync_first(&keys, &rig.clock), 32);
+    assert_eq!(rig.stat("read_only_partitions"), 1);
+    let mut after = rig.crashed();
+    let lost = (0..33).filter(|partition| after.values(&format!("a/{partition}")).is_empty());
+    assert_eq!(lost.collect::<Vec<_>>(), [7, 32]);
+}

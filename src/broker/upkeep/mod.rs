@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::Log;
 
-/// Partitions that one tick syncs at most, while each takes no time; [`TICK_TIME`] bounds slow ones.
+/// A tick starts no more syncs after so many; [`TICK_TIME`] bounds slow ones.
 const TICK_SYNCS: usize = 64;
 
 /// After so long a tick leaves the other syncs to the next turn.
@@ -36,15 +36,15 @@ const BUSY_TIME: Duration = Duration::from_millis(20);
 impl<F: Fs> Store<F> {
     /// The syncs that the fsync policy or `flush.ms` scheduled.
     pub(super) fn sync_due(&mut self, started: Duration, clock: &dyn Clock) {
-        for _ in 0..TICK_SYNCS {
+        let mut synced = 0;
+        while synced < TICK_SYNCS {
             let now = clock.now().mono;
-            match self.durability.due.first_due(now) {
-                Some(&key) if now.saturating_sub(started) < TICK_TIME => {
-                    self.sync(key, clock);
-                    self.publish(key);
-                }
-                Some(_) | None => break,
+            let due = self.durability.due.all_due(now);
+            let keys: Vec<_> = due.take(TICK_SYNCS).copied().collect();
+            if keys.is_empty() || now.saturating_sub(started) >= TICK_TIME {
+                break;
             }
+            synced += self.sync_first(&keys, clock);
         }
     }
 

@@ -9,6 +9,7 @@ use crate::clock::earliest;
 use super::deferred::Deferred;
 use super::flush::DirtyPartitions;
 use super::sync_rounds::SyncRounds;
+use super::sync_times::SyncTimes;
 
 /// Why an internal topic may not hold what its coordinator has in memory.
 #[derive(Debug)]
@@ -35,6 +36,7 @@ pub(in crate::broker) struct Durability {
     pub(in crate::broker) has_unstored_rewinds: bool,
     /// The rounds that SYNC asks for.
     pub(in crate::broker) rounds: SyncRounds,
+    pub(in crate::broker) sync_times: SyncTimes,
     /// The error of the first sync that failed; SYNC answers it from then on.
     pub(in crate::broker) failed: Option<RequestError>,
     /// Partitions whose durable end moved since the last checkpoint, each once.

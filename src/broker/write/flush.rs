@@ -12,6 +12,7 @@ use crate::storage::{Error, FsyncPolicy, Log};
 use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::errors;
 use crate::broker::partition::Partition;
+use crate::broker::write::parallel::PARALLEL_SYNCS_MAX;
 
 /// The partitions that have unflushed appends.
 #[derive(Debug, Default)]
@@ -90,7 +91,7 @@ impl<F: Fs> Store<F> {
                 }
             }
             self.journal_appends(&dirty, clock);
-            self.prepare_syncs(&dirty);
+            self.prepare_syncs(&dirty, clock);
             for key in dirty.drain(..) {
                 self.flush_partition(key, clock);
             }
@@ -115,8 +116,9 @@ impl<F: Fs> Store<F> {
         self.durability.dirty.flushed_in == Some(self.turn)
     }
 
-    /// Under `always`, starts the writeback of all these partitions, so that their syncs overlap. A `syncfs` would also wait for other programs' files.
-    pub(in crate::broker) fn prepare_syncs(&mut self, dirty: &[PartitionKey]) {
+    /// Under `always`, starts the writeback of all these partitions, so that their syncs overlap. On a slow disk, it also runs those syncs
+    /// in parallel. A `syncfs` would also wait for other programs' files.
+    pub(in crate::broker) fn prepare_syncs(&mut self, dirty: &[PartitionKey], clock: &dyn Clock) {
         if self.settings.fsync != FsyncPolicy::Always || dirty.len() < 2 {
             return;
         }
@@ -126,6 +128,13 @@ impl<F: Fs> Store<F> {
                 && let Err(error) = log.write().map(|()| log.prepare_sync())
             {
                 self.fail_turn(key, &error);
+            }
+        }
+        if self.durability.sync_times.slow().is_some() {
+            let mut keys = dirty.to_vec();
+            keys.retain(|&key| self.log(key).is_some_and(Log::needs_only_active_sync));
+            for group in keys.chunks(PARALLEL_SYNCS_MAX) {
+                self.sync_together(group, clock);
             }
         }
     }
@@ -221,6 +230,7 @@ impl<F: Fs> Store<F> {
         if self.sync_log(key, started, Log::sync).is_ok() {
             let took = stopwatch(clock).saturating_sub(started + paused);
             self.stats.note_sync(took);
+            self.durability.sync_times.note(took);
         }
     }
 

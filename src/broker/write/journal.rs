@@ -117,8 +117,9 @@ impl<F: Fs> Store<F> {
         if let Err(error) = journal.commit() {
             return self.suspend_journal(&error, started);
         }
-        self.stats
-            .note_sync(stopwatch(clock).saturating_sub(started + paused));
+        let took = stopwatch(clock).saturating_sub(started + paused);
+        self.stats.note_sync(took);
+        self.durability.sync_times.note(took);
         let due = self
             .durability
             .journal_due

@@ -8,7 +8,10 @@ use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::fs::task::Task;
-use crate::storage::SyncTarget;
+use crate::storage::{Log, SyncTarget};
+
+/// The most partitions that the event loop has synced at once.
+pub(super) const PARALLEL_SYNCS_MAX: usize = 32;
 
 /// The syncs of one thread.
 #[derive(Debug)]
@@ -19,6 +22,44 @@ pub(super) struct Syncs {
 }
 
 impl<F: Fs> Store<F> {
+    /// Syncs and publishes the first partition, and as many following ones as can be synced with it. Returns their number.
+    pub(in crate::broker) fn sync_first(
+        &mut self,
+        keys: &[PartitionKey],
+        clock: &dyn Clock,
+    ) -> usize {
+        let logs = keys.iter().take(PARALLEL_SYNCS_MAX);
+        let logs = logs.map_while(|&key| self.log(key).filter(|log| log.needs_only_active_sync()));
+        let group = keys.get(..logs.count().max(1)).unwrap_or_default();
+        if group.len() > 1 {
+            // With their blocks allocated first, the syncs can share one commit of the file system.
+            let logs = group.iter().filter_map(|&key| self.log(key));
+            logs.for_each(Log::prepare_sync);
+        }
+        self.sync_together(group, clock);
+        for &key in group {
+            self.publish(key);
+        }
+        group.len()
+    }
+
+    /// Syncs the first partition while a thread syncs each other one, for which [`Log::needs_only_active_sync`] must hold. It waits for
+    /// them: if appends continued during a stall of the disk, a power cut could lose any number of records.
+    pub(super) fn sync_together(&mut self, keys: &[PartitionKey], clock: &dyn Clock) {
+        let Some((&first, others)) = keys.split_first() else {
+            return;
+        };
+        let mut running = Vec::new();
+        for &key in others {
+            self.durability.due.remove(&key);
+            running.push(self.spawn_syncs(&[key], clock.mono()));
+        }
+        self.sync(first, clock);
+        for syncs in running {
+            self.finish_syncs(syncs, clock);
+        }
+    }
+
     /// Starts a thread that syncs the written records of these partitions.
     pub(super) fn spawn_syncs(&self, keys: &[PartitionKey], started: Duration) -> Syncs {
         let targets = keys.iter().filter_map(|&key| {

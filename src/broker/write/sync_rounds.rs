@@ -13,7 +13,7 @@ use crate::fs::Fs;
 
 use crate::broker::read::waiters::{Parked, Wait};
 
-/// Partitions that one flush syncs for a round at most.
+/// A flush starts no more syncs for a round after so many.
 pub(in crate::broker) const ROUND_SYNCS: usize = 64;
 
 /// After so long a flush leaves the rest of a round to the next.
@@ -68,12 +68,11 @@ impl<F: Fs> Store<F> {
             waiters: std::mem::take(&mut rounds.waiters),
         });
         let started = clock.now().mono;
-        for _ in 0..ROUND_SYNCS {
-            let Some(key) = round.left.pop_front() else {
-                break;
-            };
-            self.sync(key, clock);
-            self.publish(key);
+        let mut synced = 0;
+        while synced < ROUND_SYNCS && !round.left.is_empty() {
+            let count = self.sync_first(round.left.make_contiguous(), clock);
+            round.left.drain(..count);
+            synced += count;
             if clock.now().mono.saturating_sub(started) >= ROUND_TIME {
                 break;
             }

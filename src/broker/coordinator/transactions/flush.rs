@@ -138,7 +138,7 @@ impl<F: Fs> Coordinator<'_, F> {
         };
         if dirty.iter().any(has_data) {
             self.store.journal_appends(&dirty, clock);
-            self.store.prepare_syncs(&dirty);
+            self.store.prepare_syncs(&dirty, clock);
         }
         for &key in &settling.keys {
             if self.store.written(key).is_ok() && self.store.has_unsynced_transaction(key) {
