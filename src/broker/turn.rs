@@ -68,6 +68,33 @@ impl<F: Fs> Broker<F> {
         self.coordinator().suspend_coordinators(clock);
     }
 
+    /// The usual duration of a sync, if the disk is slow.
+    #[inline]
+    pub(crate) fn slow_sync_time(&self) -> Option<Duration> {
+        self.store.durability.sync_times.slow()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn force_slow_syncs(&mut self, time: Duration) {
+        self.store.durability.sync_times.forced = Some(time);
+    }
+
+    /// Whether the next flush will probably wait for the disk.
+    pub(crate) fn expects_sync(&mut self, now: Now) -> bool {
+        self.store.settings.fsync == FsyncPolicy::Always
+            && (!self.store.durability.dirty.is_empty()
+                || self.has_deferred() && !self.is_syncing_deferred()
+                || self.groups.committed.has_writes()
+                || !self.groups.classic.changes.0.is_empty()
+                || !self.groups.heartbeat.changes().0.is_empty()
+                || self.state_deadline().is_some_and(|due| due <= now.mono))
+    }
+
+    /// Whether this turn has changed users, permissions or quotas, which open connections learn after the flush.
+    pub(crate) fn has_policy_change(&self) -> bool {
+        self.security.is_changed
+    }
+
     /// The following appends come from bulk connections.
     pub(crate) fn begin_bulk_input(&mut self) {
         self.store.durability.deferred.is_bulk_input =

@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream as StdUnixStream;
+use std::time::Duration;
 
 use mio::net::UnixStream;
 use mio::{Events, Interest, Poll, Token};
@@ -191,16 +192,17 @@ impl<F: Fs> EventLoop<F> {
         let accept_in = accept_at.map(|at| at.saturating_sub(self.server.now().mono));
         let timeout = earliest(&[self.server.timeout(), accept_in]);
         let timeout = self.server.begin_wait(timeout);
-        match self.poll.poll(&mut self.events, timeout) {
-            Ok(()) => {}
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => self.events.clear(),
-            Err(e) => return Err(e),
-        }
+        self.wait(timeout)?;
         let now = self.server.now();
-        self.note_events(now);
+        if self.note_events(now) {
+            self.check_stop(now);
+        }
         self.accept(now);
+        if let Some(pause) = self.server.begin_turn(now) {
+            self.pause(pause, now)?;
+        }
         let connections = self.server.connection_count();
-        self.server.turn(now);
+        self.server.finish_turn();
         if let Some(listener) = &mut self.listener
             && self.server.connection_count() < connections
         {
@@ -209,7 +211,34 @@ impl<F: Fs> EventLoop<F> {
         Ok(())
     }
 
-    fn note_events(&mut self, now: Now) {
+    #[inline]
+    fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+        match self.poll.poll(&mut self.events, timeout) {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {
+                self.events.clear();
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Lets more requests join the turn. It sleeps because mio rounds timeouts up to milliseconds.
+    #[cold]
+    fn pause(&mut self, pause: Duration, now: Now) -> io::Result<()> {
+        std::thread::sleep(pause);
+        self.wait(Some(Duration::ZERO))?;
+        if self.note_events(now) {
+            // A stop would drop the input of requests that have started. This raises its event again for the next turn.
+            let registry = self.poll.registry();
+            registry.reregister(&mut self.stop, STOP, Interest::READABLE)?;
+        }
+        self.accept(now);
+        self.server.resume_turn();
+        Ok(())
+    }
+
+    /// Returns whether the stop socket has an event.
+    fn note_events(&mut self, now: Now) -> bool {
         let mut is_stopped = false;
         let mut has_control = false;
         for event in &self.events {
@@ -227,7 +256,11 @@ impl<F: Fs> EventLoop<F> {
         if has_control {
             self.accept_control(now);
         }
-        if is_stopped && self.stop_was_asked() {
+        is_stopped
+    }
+
+    fn check_stop(&mut self, now: Now) {
+        if self.stop_was_asked() {
             self.listener = None;
             self.control = None;
             self.server.begin_stop(now);

@@ -245,6 +245,15 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.ready.range(..end).rposition(matches)
     }
 
+    /// The sessions that wait for the flush, except those of bulk connections.
+    pub(super) fn flushing(&self) -> impl Iterator<Item = &Session<F>> {
+        let connections = self
+            .flushing
+            .iter()
+            .filter_map(|&slot| self.slots.get(slot));
+        connections.map(|connection| &connection.session)
+    }
+
     /// Passes on the sessions that wait for the flush. Those that then wait again are left for the next one.
     pub(super) fn for_each_flushing(&mut self, mut flushed: impl FnMut(&mut Session<F>)) {
         for _ in 0..self.flushing.len() {

@@ -60,6 +60,8 @@ pub(crate) struct Shared {
     pub(crate) traces: activity::Traces,
     /// The pauses that the monotonic clock had left out when this turn began.
     pub(crate) paused: Duration,
+    /// The number of turns that have flushed, and have written the responses that waited for it.
+    pub(crate) flushed_turns: u64,
     /// Whether a request waits for `clients`, the JSON of all connections.
     wants_clients: bool,
     clients: Option<Vec<u8>>,
@@ -78,6 +80,7 @@ impl Shared {
             tail_lines: line::TailLines::default(),
             traces: activity::Traces::default(),
             paused: Duration::ZERO,
+            flushed_turns: 0,
             wants_clients: false,
             clients: None,
             #[cfg(feature = "schemas")]
@@ -127,6 +130,8 @@ pub(crate) struct Session<F: Fs> {
     awaits: Option<Event>,
     /// The responses that wait for a shared flush.
     unflushed: u64,
+    /// Its output may rely on a flush until [`Shared::flushed_turns`] reaches this.
+    held_until: u64,
     /// The memory of a response that takes several turns to build.
     unfinished_bytes: usize,
     flow: Flow,
@@ -156,6 +161,7 @@ impl<F: Fs> Session<F> {
             memory: ResponseMemory::default(),
             awaits: None,
             unflushed: 0,
+            held_until: 0,
             unfinished_bytes: 0,
             flow: Flow::default(),
             is_unauthenticated: false,
@@ -180,6 +186,16 @@ impl<F: Fs> Session<F> {
     /// Whether it waits for [`Self::flushed`].
     pub(crate) fn awaits_flush(&self) -> bool {
         self.unflushed > 0 || self.awaits == Some(Event::Flush)
+    }
+
+    /// Whether more than one of its requests waits for the flush.
+    pub(crate) fn is_pipelining(&self) -> bool {
+        self.unflushed > 1
+    }
+
+    /// Whether its output may be sent ahead of the output phase. Sending must neither end the connection nor commit `ack=auto` offsets.
+    pub(crate) fn may_send_early(&self, shared: &Shared) -> bool {
+        self.held_until <= shared.flushed_turns && !self.is_closing && !self.has_receipts()
     }
 
     /// Whether it waits for [`Self::wake`].

@@ -115,6 +115,8 @@ pub(super) struct Profile {
     pub(super) counted_as: Asked,
     /// Whether it may start while earlier requests wait for [`Event::SharedFlush`].
     pub(super) shares_flush: bool,
+    /// Whether its response may be sent before the turn's flush: it changes no stored state, and shows only what is published.
+    pub(super) is_independent: bool,
     pub(super) growth: Growth,
     /// The quota that it waits for. A write is charged its own size, a read that of its response.
     pub(super) quota: Option<Direction>,
@@ -136,6 +138,7 @@ impl Profile {
         Self {
             counted_as,
             shares_flush: false,
+            is_independent: false,
             growth,
             quota: None,
         }
@@ -144,6 +147,13 @@ impl Profile {
     pub(super) const fn sharing_flush(self) -> Self {
         Self {
             shares_flush: true,
+            ..self
+        }
+    }
+
+    pub(super) const fn independent(self) -> Self {
+        Self {
+            is_independent: true,
             ..self
         }
     }

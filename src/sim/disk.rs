@@ -45,6 +45,8 @@ pub(super) struct Disk {
     pub(super) bursts: VecDeque<Burst>,
     /// A crash after this many more changes.
     pub(super) crash: Option<(u64, Crash)>,
+    /// A power cut with this seed between the next early output and its flush.
+    pub(super) early_power_cut: Option<u64>,
     pub(super) next_sync_ms: i64,
     /// A file that the broker misses until the faults end.
     pub(super) hidden_file: Option<HiddenFile>,
@@ -158,6 +160,7 @@ impl Sim {
 impl Disk {
     pub(super) fn end_faults(&mut self) {
         self.bursts.clear();
+        self.early_power_cut = None;
         (self.crash, self.next_sync_ms) = (None, 0);
         if let Some(file) = self.hidden_file.take() {
             file.restore(&self.files);

@@ -21,6 +21,9 @@ type Injector = (u32, fn(&mut Machine));
 const INJECTORS: &[Injector] = &[
     (400, |machine| machine.sim.crash(random_crash(&machine.sim))),
     (400, |machine| schedule_crash(&machine.sim, 30)),
+    (100, |Machine { sim, .. }| {
+        sim.disk.borrow_mut().early_power_cut = Some(sim.random(0..1 << 32));
+    }),
     (500, Machine::stop),
     (1000, lose_directory),
     (1500, turn_read_only),

@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use super::pipe::ServerEnd;
 use super::world::{Crash, Report, Sim, Step, Task};
+use crate::api::Now;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::fs::fault::FaultFs;
@@ -132,6 +134,9 @@ impl Machine {
                 if let Some(bytes) = self.journal_bytes {
                     broker.use_small_journal(bytes);
                 }
+                if sim.has_slow_disk.get() {
+                    broker.force_slow_syncs(Duration::from_millis(80));
+                }
                 let mut server = Server::new(broker, Box::new(sim.clone()), limits);
                 server.shared.http.has_writes = true;
                 server.shared.http.has_schema_writes = true;
@@ -194,7 +199,7 @@ impl Machine {
             );
             sim.suspended_steps.borrow_mut().insert(sim.step());
         }
-        server.turn(now);
+        run_turn(sim, server, now);
         server.check_invariants();
         let since = sim.suspended_since.get().unwrap_or(sim.step());
         sim.suspended_since
@@ -302,6 +307,31 @@ impl Machine {
         self.stop();
         sim.report.take()
     }
+}
+
+/// The rest of a split request may arrive during the pause. Clients keep the early output that they got before a power cut.
+fn run_turn(sim: &Sim, server: &mut Server<FaultFs<MemFs>, ServerEnd>, now: Now) {
+    let pipes = sim.pipes.borrow().clone();
+    let writes = || -> usize { pipes.iter().map(|pipe| pipe.borrow().writes.len()).sum() };
+    let before = writes();
+    if server.begin_turn(now).is_some() {
+        sim.sometimes("pause before a sync", true);
+        for pipe in &pipes {
+            let mut pipe = pipe.borrow_mut();
+            if let Some((slot, event)) = pipe.slot.zip(pipe.poll(sim)) {
+                drop(pipe);
+                server.notify(slot, event);
+            }
+        }
+        server.resume_turn();
+    }
+    let has_sent = writes() > before && sim.up.get();
+    let cut = sim.disk.borrow_mut().early_power_cut.take_if(|_| has_sent);
+    if let Some(seed) = cut {
+        sim.sometimes("power cut after early output", true);
+        sim.crash(Crash::PowerCut(seed));
+    }
+    server.finish_turn();
 }
 
 impl Drop for Machine {

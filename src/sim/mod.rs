@@ -1,4 +1,4 @@
-//! A deterministic simulation of the whole broker: the real `Server::turn` over in-memory
+//! A deterministic simulation of the whole broker: the real `Server` over in-memory
 //! connections, a faulty disk and a manual clock. docs/internals/testing.md says how to run it.
 //!
 //! A workload is one file in `workloads/` with clients, which are async tasks, and a checker that sees only their
@@ -64,6 +64,7 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
     if seed % 5 >= 3 {
         sim.bulk_bytes.set(Some(sim.pick(&[1, 100, 300])));
     }
+    sim.has_slow_disk.set(seed % 7 % 2 == 1);
     if seed % 4 == 3 {
         // So small that requests wait for memory and take several turns. All clients must still finish.
         machine.budgets = Some((
@@ -137,7 +138,13 @@ fn sweep(scenario: &dyn Fn(&Sim), disturb: impl Fn(&mut Machine, u64) -> bool) {
 
 #[test]
 fn random_runs_keep_every_guarantee() {
-    run_seeds(workloads::start, SEEDS_LONG, &[]);
+    let start = |sim: &Sim| {
+        // Only a mix of workloads is certain to reach these.
+        sim.sometimes("pause before a sync", false);
+        sim.sometimes("power cut after early output", false);
+        workloads::start(sim);
+    };
+    run_seeds(start, SEEDS_LONG, &[]);
 }
 
 /// Runs the seeds that the environment selects. A long run must reach every event but the `optional` ones.

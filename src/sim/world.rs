@@ -59,6 +59,8 @@ pub(super) struct World {
     pub(super) suspended_steps: RefCell<BTreeSet<Step>>,
     /// The input that makes a connection a bulk connection, in place of the default.
     pub(super) bulk_bytes: Cell<Option<usize>>,
+    /// Whether the broker treats its disk as slow, whatever it measures.
+    pub(super) has_slow_disk: Cell<bool>,
     /// The step since which every turn has ended with suspended coordinators.
     pub(super) suspended_since: Cell<Option<Step>>,
     pub(super) next_wakeup: Cell<i64>,
@@ -116,6 +118,7 @@ impl Sim {
             step_times: RefCell::new(vec![0]),
             suspended_steps: RefCell::default(),
             bulk_bytes: Cell::default(),
+            has_slow_disk: Cell::default(),
             suspended_since: Cell::default(),
             next_wakeup: Cell::default(),
             wall_clock_error: Cell::default(),

@@ -29,7 +29,7 @@ impl DirtyPartitions {
         self.keys.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::broker) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 }

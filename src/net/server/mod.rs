@@ -10,12 +10,13 @@
 //! 8. bulk: a slice of input from connections that send a lot.
 //!
 //! No OK overtakes its fsync because 4 comes before 6, and all clients of a turn share one. An error of one connection
-//! never ends the loop: only poll itself does.
+//! never ends the loop: only poll itself does. On a slow disk, `slow_disk.rs` adds two steps between 3 and 4.
 
 mod budgets;
 mod bulk;
 mod deleted_files;
 mod logins;
+mod slow_disk;
 mod tails;
 
 use std::collections::VecDeque;
@@ -35,6 +36,7 @@ use crate::work::{self, Budget};
 use self::bulk::Bulk;
 use self::deleted_files::DeletedFiles;
 use self::logins::LOGIN_TIMEOUT;
+use self::slow_disk::SlowDisk;
 use self::tails::Tails;
 use super::connection::Stage;
 use super::refused::{Limit, Refused};
@@ -79,7 +81,7 @@ const STOP_QUIET_MAX: Duration = Duration::from_secs(2);
 /// It waits no longer than this in all: who stops a container kills it after 10 seconds.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The connections, the clock and the broker. Its driver polls, accepts and calls [`Server::turn`].
+/// The connections, the clock and the broker. Its driver polls, accepts and calls [`Server::begin_turn`] and [`Server::finish_turn`].
 #[derive(Debug)]
 pub(crate) struct Server<F: Fs, T> {
     clock: Box<dyn Clock>,
@@ -108,6 +110,7 @@ pub(crate) struct Server<F: Fs, T> {
     pub(crate) shared: Shared,
     tails: Tails,
     bulk: Bulk,
+    slow_disk: SlowDisk,
     /// Those that wait for what they are owed to be read into memory.
     cold: Vec<ConnectionId>,
     cold_retry: Duration,
@@ -138,6 +141,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             shared: Shared::new(limits.line),
             tails: Tails::default(),
             bulk: Bulk::new(),
+            slow_disk: SlowDisk::default(),
             cold: Vec::new(),
             cold_retry: Duration::ZERO,
             underway: Underway::default(),
@@ -197,19 +201,34 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.broker.close(&*self.clock)
     }
 
-    /// Runs the phases from input on.
+    /// A whole turn without a pause.
+    #[cfg(test)]
     pub(crate) fn turn(&mut self, now: Now) {
+        self.begin_turn(now);
+        self.finish_turn();
+    }
+
+    /// Runs the input phase. If it returns a pause, the driver sleeps for it, polls, and calls [`Server::resume_turn`].
+    #[inline]
+    pub(crate) fn begin_turn(&mut self, now: Now) -> Option<Duration> {
         self.now = now;
         let absence = self.clock.absence();
         self.broker.note_absence(now, absence);
         self.shared.paused = absence.paused;
         self.input();
+        self.prepare_slow_flush(self.broker.slow_sync_time()?)
+    }
+
+    /// Runs the phases from the flush on.
+    #[inline]
+    pub(crate) fn finish_turn(&mut self) {
         self.shared
             .list_clients(self.table.served(), self.table.sessions());
         self.flush();
         self.enforce_security();
         self.complete();
         self.output();
+        self.note_responded();
         self.check_stalls();
         self.check_deleted_files();
         self.close();
@@ -219,7 +238,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.bulk_input();
         }
         self.turn_end = self.clock.mono();
-        let blocked = self.clock.absence().paused.saturating_sub(absence.paused);
+        let blocked = self
+            .clock
+            .absence()
+            .paused
+            .saturating_sub(self.shared.paused);
         let took = self.turn_end.saturating_sub(self.now.mono) + blocked;
         self.broker.note_turn(took);
     }
@@ -323,6 +346,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.broker.set_connections(self.table.served() as u64);
         self.underway
             .commit(&mut self.table, &mut self.broker, self.now);
+        self.serve_ready();
+    }
+
+    fn serve_ready(&mut self) {
         // Round robin: a connection with more to do queues up again, after these.
         let mut waiting = self.table.ready_len();
         let budget = Budget::new(self.phase_work);
@@ -403,7 +430,12 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn complete(&mut self) {
         self.broker.wake_members();
         self.wake_sessions();
+        self.shared.flushed_turns += 1;
         if self.is_tick_due() && !self.broker.has_deferred() {
+            // Background work may sync too.
+            if self.broker.slow_sync_time().is_some() {
+                self.early_output();
+            }
             self.broker.tick(&*self.clock);
         }
         if self.broker.refusals_deadline().is_some() {
@@ -415,19 +447,22 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn output(&mut self) {
         self.retry_cold();
         let mut owing = self.table.take_owing();
-        let budget = Budget::new(self.phase_work);
+        let used = std::mem::take(&mut self.slow_disk.output_work);
+        let budget = Budget::new(self.phase_work - used.min(self.phase_work / 2));
         owing.retain(|&slot| {
-            let backlog = self
-                .table
-                .get_mut(slot)
-                .map_or(0, |connection| connection.session.backlog());
-            let must_wait = backlog > SMALL_OUTPUT_BYTES && budget.is_spent();
+            let must_wait = !self.may_send(slot, budget);
             if !must_wait {
                 self.send(slot);
             }
             must_wait
         });
         self.table.recycle_owing(owing);
+    }
+
+    #[inline]
+    fn may_send(&mut self, slot: usize, budget: Budget) -> bool {
+        let connection = self.table.get_mut(slot);
+        !budget.is_spent() || connection.is_none_or(|it| it.session.backlog() <= SMALL_OUTPUT_BYTES)
     }
 
     fn send(&mut self, slot: usize) {

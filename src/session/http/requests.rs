@@ -221,6 +221,7 @@ fn profile(method: Method, path: &[&[u8]]) -> Profile {
     match (method, path) {
         #[cfg(feature = "schemas")]
         _ if super::registry::owns(path) => super::registry::profile(method, path),
+        (_, [b"health"]) => profile(Growth::Bounded).independent(),
         (_, [b"api", b"topics", _, b"search"]) => {
             profile(Growth::Contents).with_quota(Direction::Consume)
         }

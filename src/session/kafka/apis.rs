@@ -40,8 +40,8 @@ macro_rules! table {
 table! {
     // Records
     Produce => produce::produce, APPEND.sharing_flush().with_quota(Direction::Produce);
-    Fetch => fetch::fetch, READ.with_quota(Direction::Consume);
-    ListOffsets => list_offsets::list_offsets, SMALL;
+    Fetch => fetch::fetch, READ.independent().with_quota(Direction::Consume);
+    ListOffsets => list_offsets::list_offsets, SMALL.independent();
     OffsetForLeaderEpoch => list_offsets::leader_epochs, SMALL;
     DeleteRecords => topics::delete_records, CHANGES;
 
@@ -57,7 +57,7 @@ table! {
     IncrementalAlterConfigs => configs::change_configs, CHANGES;
 
     // The cluster
-    ApiVersions => cluster::api_versions, SMALL;
+    ApiVersions => cluster::api_versions, SMALL.independent();
     FindCoordinator => cluster::find_coordinator, LISTING;
     DescribeCluster => cluster::describe_cluster, LISTING;
     DescribeLogDirs => cluster::describe_log_dirs, LISTING;

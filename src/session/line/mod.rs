@@ -81,6 +81,7 @@ impl Client {
     #[inline]
     fn profile(&self, request: &LineRequest<'_>) -> Profile {
         let other = |growth| Profile::new(Asked::LineOther, growth);
+        let read = Profile::new(Asked::LineRead, Growth::Bounded).with_quota(Direction::Consume);
         // Pipelined commits and acknowledgements share a sync, but wait for earlier appends, which may be the results of their records.
         let commit = |shares_flush| Profile {
             shares_flush,
@@ -98,12 +99,8 @@ impl Client {
                 commit(!self.in_transaction && follows_commit())
             }
             LineRequest::Acknowledge(..) => commit(follows_commit()),
-            LineRequest::Api(
-                Request::Read { .. } | Request::Fetch { .. } | Request::Explain(..),
-            )
-            | LineRequest::Take(_) => {
-                Profile::new(Asked::LineRead, Growth::Bounded).with_quota(Direction::Consume)
-            }
+            LineRequest::Api(Request::Read { .. } | Request::Fetch { .. }) => read.independent(),
+            LineRequest::Api(Request::Explain(..)) | LineRequest::Take(_) => read,
             LineRequest::Api(
                 Request::Topics
                 | Request::Describe(_)
@@ -153,9 +150,11 @@ impl Protocol for Client {
         let profile = match &request {
             Line::Request(request) => self.profile(request),
             // The codec has moved past these, so they must not be retried.
-            Line::Reply | Line::Skip => {
-                Profile::new(Asked::LineOther, Growth::Bounded).sharing_flush()
-            }
+            Line::Reply | Line::Skip => Profile {
+                // A malformed line aborts the connection's transaction.
+                is_independent: !self.in_transaction,
+                ..Profile::new(Asked::LineOther, Growth::Bounded).sharing_flush()
+            },
         };
         Some(Decoded {
             request,

@@ -318,6 +318,17 @@ fn members_keep_their_partitions_wherever_the_broker_crashes() {
 }
 
 #[test]
+fn early_output_assigns_nothing_that_a_power_cut_takes_back() {
+    let sim = Sim::new(0);
+    sim.has_slow_disk.set(true);
+    sim.disk.borrow_mut().early_power_cut = Some(0);
+    spawn_members(&sim, false, 8);
+    let mut machine = Machine::new(&sim);
+    machine.run_clients();
+    machine.finish();
+}
+
+#[test]
 fn a_classic_member_keeps_its_id_whichever_operation_fails_at_startup() {
     for skip in 0.. {
         let sim = Sim::new(0);
