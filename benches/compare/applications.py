@@ -99,8 +99,8 @@ class Subject:
         work()
         return float(processes.cpu_seconds(self.peer.process.pid) - before)
 
-    def traffic(self, topic: str, load: Workload, seconds: int) -> Result:
-        shape = (load.producers, load.groups, load.rate, seconds, load.codec, load.linger_ms, self.peer.process.pid)
+    def traffic(self, topic: str, load: Workload, seconds: int, *options: str) -> Result:
+        shape = (load.producers, load.groups, load.rate, seconds, load.codec, load.linger_ms, self.peer.process.pid, *options)
         client = os.path.join(os.path.dirname(self.peer.files["client"]), "application")
         return dict(processes.last_json(processes.client([client, self.peer.address(), topic, *map(str, shape)], self.raw)[0]))
 

@@ -105,6 +105,12 @@ class Broker(Subject):
         self.bulk_client("produce", topic, megabytes)
         os.sync()
 
+    def create_history(self) -> None:
+        if not self.has_history:
+            self.peer.create("history", PARTITIONS)
+            self.fill("history", self.arguments.megabytes)
+            self.has_history = True
+
     def configure(self, topic: str, name: str, value: str) -> None:
         self.peer.admin(
             lambda admin, client: client.incremental_alter_configs(
@@ -129,10 +135,8 @@ class Broker(Subject):
     @contextlib.contextmanager
     def job(self, row: str) -> Iterator[Job]:
         megabytes, is_ours = self.arguments.megabytes, isinstance(self.peer, peers.MiniBrokerForKafka)
-        if row in ("replay", "backup") and not self.has_history:
-            self.peer.create("history", PARTITIONS)
-            self.fill("history", megabytes)
-            self.has_history = True
+        if row in ("replay", "backup"):
+            self.create_history()
         if row == "nothing":
             yield time.sleep
         elif row == "replay":

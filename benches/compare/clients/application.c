@@ -1,10 +1,10 @@
 /* The traffic of ordinary applications, through librdkafka: keyed JSON events of about 300 bytes from several idempotent producers at a fixed
  * rate, read live by several consumer groups that commit. The topic must exist.
  *
- *   application BROKER TOPIC PRODUCERS GROUPS RECORDS_PER_SECOND SECONDS CODEC LINGER_MS BROKER_PID
+ *   application BROKER TOPIC PRODUCERS GROUPS RECORDS_PER_SECOND SECONDS CODEC LINGER_MS BROKER_PID [acks]
  *
  * Prints one JSON line: the CPU time of the broker during the traffic and, with groups, the latency from when a record was due to when a
- * consumer had it. Latencies of the first second are left out. */
+ * consumer had it. With `acks`, also the latency until its acknowledgement. Latencies of the first second are left out. */
 #include <pthread.h>
 #include <rdkafka.h>
 #include <stdio.h>
@@ -14,10 +14,10 @@
 #include <unistd.h>
 
 static char *broker, *topic;
-static long total;
+static long total, rate;
 static double begin;
-static float *latencies;
-static _Atomic long measured, assigned;
+static float *latencies, *write_latencies;
+static _Atomic long measured, acknowledged, assigned;
 
 static double seconds(clockid_t clock) {
     struct timespec t;
@@ -35,6 +35,13 @@ static void die(const char *why) {
 static void delivered(rd_kafka_t *handle, const rd_kafka_message_t *message, void *opaque) {
     (void)handle, (void)opaque;
     if (message->err) die(rd_kafka_err2str(message->err));
+    long number = (long)message->_private;
+    if (number > rate) write_latencies[acknowledged++] = (float)(now() - begin - (double)number / (double)rate) * 1000;
+}
+
+static void *poll_acks(void *handle) {
+    while (rd_kafka_poll(handle, 1000) >= 0) continue;
+    return NULL;
 }
 
 static rd_kafka_t *client(rd_kafka_type_t type, const char **settings) {
@@ -76,19 +83,23 @@ static void *consume(void *number) {
 static int ascending(const void *a, const void *b) { return (*(float *)a > *(float *)b) - (*(float *)a < *(float *)b); }
 
 int main(int count, char **args) {
-    if (count != 10) die("usage: application BROKER TOPIC PRODUCERS GROUPS RECORDS_PER_SECOND SECONDS CODEC LINGER_MS BROKER_PID");
+    int with_acks = count == 11 && !strcmp(args[10], "acks");
+    if (count != 10 + with_acks) die("usage: application BROKER TOPIC PRODUCERS GROUPS RECORDS_PER_SECOND SECONDS CODEC LINGER_MS BROKER_PID [acks]");
     broker = args[1], topic = args[2];
-    long producers = atol(args[3]), groups = atol(args[4]), rate = atol(args[5]);
+    long producers = atol(args[3]), groups = atol(args[4]);
+    rate = atol(args[5]);
     total = rate * atol(args[6]);
     latencies = malloc(sizeof *latencies * (size_t)(total * groups));
-    pthread_t threads[groups + 1];
+    write_latencies = malloc(sizeof *write_latencies * (size_t)total);
+    pthread_t threads[groups + 1], poller;
     rd_kafka_t *handles[producers];
     rd_kafka_topic_t *outs[producers];
     for (long i = 0; i < groups; i++) pthread_create(&threads[i], NULL, consume, (void *)i);
-    const char *settings[] = {"enable.idempotence", "true", "compression.type", args[7], "linger.ms", args[8], "delivery.report.only.error", "true", NULL};
+    const char *settings[] = {"enable.idempotence", "true", "compression.type", args[7], "linger.ms", args[8], "delivery.report.only.error", with_acks ? "false" : "true", NULL};
     for (long i = 0; i < producers; i++) {
         handles[i] = client(RD_KAFKA_PRODUCER, settings);
         outs[i] = rd_kafka_topic_new(handles[i], topic, NULL);
+        if (with_acks) pthread_create(&poller, NULL, poll_acks, handles[i]);
     }
     while (assigned < groups) usleep(10000);
     if (groups) sleep(1);
@@ -106,7 +117,7 @@ int main(int count, char **args) {
             "{\"due\":%.6f,\"id\":\"%08lx%08lx\",\"type\":\"order.updated\",\"customer\":\"%s\",\"items\":[{\"sku\":\"A-%ld\",\"quantity\":%ld,\"cents\":%ld}],"
             "\"shipping\":{\"country\":\"NL\",\"method\":\"standard\",\"insured\":false},\"source\":\"checkout-service\",\"schema\":\"orders/v3\",\"currency\":\"EUR\"}",
             due, random(), random(), key, random() % 5000, random() % 9, random() % 20000);
-        while (rd_kafka_produce(outs[i % producers], -1, RD_KAFKA_MSG_F_COPY, value, (size_t)length, key, (size_t)key_length, NULL)) usleep(1000);
+        while (rd_kafka_produce(outs[i % producers], -1, RD_KAFKA_MSG_F_COPY, value, (size_t)length, key, (size_t)key_length, (void *)i)) usleep(1000);
     }
     for (long i = 0; i < groups; i++) pthread_join(threads[i], NULL);
     for (long i = 0; i < producers; i++)
@@ -114,6 +125,8 @@ int main(int count, char **args) {
     printf("{\"CPU, s\": %.3f", seconds(broker_clock) - cpu);
     qsort(latencies, (size_t)measured, sizeof *latencies, ascending);
     if (measured) printf(", \"p50, ms\": %.2f, \"p99, ms\": %.2f", latencies[measured / 2], latencies[measured * 99 / 100]);
+    qsort(write_latencies, (size_t)acknowledged, sizeof *write_latencies, ascending);
+    if (acknowledged) printf(", \"write p50, ms\": %.2f, \"write p99, ms\": %.2f", write_latencies[acknowledged / 2], write_latencies[acknowledged * 99 / 100]);
     puts("}");
     fflush(stdout);
     _Exit(0);
