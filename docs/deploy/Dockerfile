@@ -1,6 +1,6 @@
 # In the repository's root: docker build -f docs/deploy/Dockerfile -t mini-broker .
 FROM rust:1.95-slim-bookworm AS build
-RUN apt-get update && apt-get install --yes --no-install-recommends musl-tools busybox-static bash-static \
+RUN apt-get update && apt-get install --yes --no-install-recommends musl-tools busybox-static bash-static ca-certificates \
  && rustup target add "$(uname -m)-unknown-linux-musl"
 WORKDIR /source
 COPY . .
