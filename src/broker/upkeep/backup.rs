@@ -69,12 +69,12 @@ impl<F: Fs> Store<F> {
                         now
                     }
                 };
-                log::info!("retention and compaction pause for a backup");
+                log::debug!("retention and compaction pause for a backup");
                 State::Paused { until }
             }
             State::Paused { until } if !is_requested || now >= until || !has_space() => {
                 if self.remove_backup_ends() {
-                    log::info!("retention and compaction resume");
+                    log::debug!("retention and compaction resume");
                     State::Expired
                 } else {
                     OVERDUE
