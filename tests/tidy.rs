@@ -53,8 +53,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("mirror", &["addr", "api", "auth", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
-    ("backup", &["api", "broker", "clock", "dump", "fs", "storage", "sys", "text"]),
-    ("cli", &["addr", "api", "auth", "backup", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "schema", "storage", "sys", "testing", "text", "tls"]),
+    ("backup", &["api", "broker", "clock", "dump", "entropy", "fs", "storage", "sys", "text", "tls"]),
+    ("cli", &["addr", "api", "auth", "backup", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "schema", "storage", "sys", "testing", "text", "timestamp", "tls"]),
 ];
 
 /// Where a clock may be read: the edge, and the clients' side. Everything else is handed the time as a value.

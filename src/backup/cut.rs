@@ -57,6 +57,11 @@ pub(crate) trait Target {
     /// Begins a pass over the data directory.
     fn begin(&mut self, _ends: Option<&Ends>) {}
 
+    /// False if the target knows that the segments have all records of the journal.
+    fn needs_journal(&self) -> bool {
+        true
+    }
+
     /// Whether all of this version of a file is stored already. That must hold after it was passed to `store`.
     fn has(&self, path: &Path, version: Version) -> bool;
 
@@ -89,8 +94,8 @@ pub(crate) fn take(root: &Path, target: &mut dyn Target) -> io::Result<Cut> {
     let (mut last, mut has_responded) = (None, false);
     for timeout in RESPONSE_TIMEOUTS_MS.map(Duration::from_millis) {
         let ends = request.response(timeout);
-        let time_ms = super::now_ms();
         let before = ends.is_none().then(|| fingerprint(root));
+        let time_ms = super::now_ms();
         let entries = Pass::run(root, target, ends.as_ref());
         let is_one_moment = match &ends {
             Some(ends) => ends.still_hold(root),
@@ -148,7 +153,9 @@ impl<'a> Pass<'a> {
             entries: Vec::new(),
         };
         // The segments have all records of a journal that is in use.
-        if ends.is_none_or(|ends| ends.is_whole_path(JOURNAL[0])) {
+        if ends.map_or(pass.target.needs_journal(), |ends| {
+            ends.is_whole_path(JOURNAL[0])
+        }) {
             pass.add_journal()?;
         }
         // Listed first, because a topic's file is written before its directories.

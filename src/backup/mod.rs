@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub(crate) mod contents;
+pub(crate) mod continuous;
 mod cut;
 mod directory;
 mod ends;
@@ -13,11 +14,12 @@ mod files;
 mod finish;
 pub(crate) mod local;
 mod mark;
+pub(crate) mod objects;
 mod partial;
 pub(crate) mod restore;
 pub(crate) mod result;
 mod series;
-mod space;
+pub(crate) mod space;
 pub(crate) mod verify;
 
 use std::ffi::OsStr;

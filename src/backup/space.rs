@@ -22,11 +22,11 @@ const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The bytes that must stay free on the disk of a copy.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reserve(pub(super) u64);
+pub(crate) struct Reserve(pub(crate) u64);
 
 impl Reserve {
     /// The default for a backup of `data` in `dir`. On the broker's disk, its `--min-free-bytes` comes on top.
-    pub(super) fn for_backup(data: &Path, dir: &Path) -> Self {
+    pub(crate) fn for_backup(data: &Path, dir: &Path) -> Self {
         let total = DiskFs.total_bytes(dir);
         let margin = (total.unwrap_or(0) / DEFAULT_DIVISOR).min(DEFAULT_BYTES_MAX);
         let device = |path: &Path| path.metadata().ok().map(|found| found.dev());

@@ -2,14 +2,17 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
+use super::files::{Source, last_segment};
 use crate::broker::KEEPS_ALL;
 use crate::broker::configs::{Defaults, Overrides};
-use crate::dump::directory::Totals;
-use crate::fs::disk::DiskFs;
+use crate::dump::directory::{self, Finding, Totals, What};
+use crate::fs::disk::{DiskFile, DiskFs};
 use crate::storage::data_dir::settings::StoredSettings;
-use crate::storage::data_dir::{Checkpoints, TopicFile};
+use crate::storage::data_dir::{CLEAN_SHUTDOWN, Checkpoints, TopicFile, partition_dir_name};
 use crate::storage::journal::{Contents, DAMAGED};
+use crate::storage::recovery::copy::{Checked, check_records};
 
 /// Warns of each damaged file, and returns their number.
 pub(crate) fn check_settings_and_journal(root: &Path, warn: fn(&str)) -> io::Result<u64> {
@@ -64,4 +67,38 @@ pub(crate) fn summary(dir: &Path, totals: &Totals) -> String {
         "{}: {verdict}; partitions: {partitions}, segments: {segments}, good records: {records}, bytes of logs: {bytes}",
         dir.display()
     )
+}
+
+/// Verifies a directory on which a broker may be running, or has crashed.
+pub(super) fn count_damage(root: &Path) -> io::Result<u64> {
+    let pause = || std::thread::sleep(Duration::from_millis(50));
+    let mut damaged = check_settings_and_journal(root, |_| {})?;
+    directory::check(&DiskFs, root, &config_faults, &pause, &mut |finding| {
+        damaged += u64::from(is_incomplete_write(root, finding) != Some(true));
+        Ok(())
+    })
+    .map_err(io::Error::other)?;
+    Ok(damaged)
+}
+
+/// Whether a finding is about the end or an index of an active segment, which a restore recovers.
+fn is_incomplete_write(root: &Path, finding: &Finding) -> Option<bool> {
+    let dir = partition_dir_name(finding.topic.as_deref()?, finding.partition?);
+    let (base, path) = last_segment(&root.join(dir)).ok()??;
+    Some(match finding.what {
+        _ if path.file_stem() != Path::new(&finding.file).file_stem() => false,
+        What::Row(_) => true,
+        What::Damage(_) if !root.join(CLEAN_SHUTDOWN).exists() => {
+            let Source { file, metadata } = Source::open(&path).ok()?;
+            let checked = check_records(
+                &DiskFile::new(file),
+                base,
+                metadata.len(),
+                Checked::default(),
+                true,
+            );
+            !checked.ok()?.is_damaged
+        }
+        _ => false,
+    })
 }

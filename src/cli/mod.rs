@@ -272,6 +272,8 @@ fn print_help_of(args: &[OsString]) -> ExitCode {
 fn log_builder(level: log::LevelFilter) -> env_logger::Builder {
     let environment = env_logger::Env::default().default_filter_or(level.as_str());
     let mut builder = env_logger::Builder::from_env(environment);
+    // Its traces show signed URLs and tokens.
+    builder.filter_module("ureq", log::LevelFilter::Off);
     builder.target(env_logger::Target::Pipe(Box::new(stdio::stderr())));
     builder.format(|out, record| {
         let line = stderr::log_line(record.level(), record.target(), &record.args().to_string());

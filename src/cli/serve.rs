@@ -29,6 +29,7 @@ use crate::protocol::line;
 use crate::storage::FsyncPolicy;
 use crate::sys;
 
+use super::backup::supervisor::BackupFlags;
 use super::listener_protocol::Protocols;
 use super::new_topics::NewTopic;
 use super::run::Supervisor;
@@ -44,6 +45,7 @@ Examples:
   mini-broker --fsync 100ms --data-dir /srv/log  faster; a power cut can lose 100 ms
   mini-broker --config segment.bytes=64MiB       a default for topics; names are Kafka's
   mini-broker --temp --create-topic orders:3     for tests: a free port, and no data is kept
+  mini-broker --backup s3://bucket/shop          continuous backup; restores an empty directory
   mini-broker --config-file server.properties --check
   printf 'PUT orders hello\\nREAD orders 0\\nQUIT\\n' | nc 127.0.0.1 9092
 
@@ -93,6 +95,9 @@ pub struct Args {
     /// When to sync records to disk: always (before OK), at an interval of 1ms to 1h, or never (left to the kernel)
     #[arg(long, value_name = "always|never|<n>ms", default_value = "always")]
     pub(super) fsync: FsyncPolicy,
+
+    #[command(flatten)]
+    backup: BackupFlags,
 
     /// Format of the log on stderr
     #[arg(long, value_name = "text|json", default_value = "text")]
@@ -196,6 +201,14 @@ impl Args {
         }
     }
 
+    /// With `--backup`, restores an empty data directory. Returns whether it did.
+    pub(super) fn restore_if_empty(&self) -> Result<bool, Failure> {
+        if self.backup.location()?.is_some() {
+            stderr::start_log(LevelFilter::Info, self.log_format);
+        }
+        self.backup.prepare(&self.data_dir)
+    }
+
     pub(super) fn has_users(&self) -> Result<bool, Failure> {
         let policy = policy_store::load(&DiskFs, &self.data_dir).map_err(Failure::Failed)?;
         Ok(policy.is_protected())
@@ -246,6 +259,7 @@ pub(super) struct Container {
 /// The address or the data directory cannot be had, or the stop was not in order.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check(args)?;
+    args.restore_if_empty()?;
     args.check_protection(None, None)?;
     run_with(args, &[], &Container::default(), &[])
 }
@@ -274,6 +288,7 @@ pub(super) fn run_with(
 /// Checks that the flags fit together.
 pub(super) fn check(args: &Args) -> Result<(), Failure> {
     config::check_configs(&args.config, args.max_partitions).map_err(Failure::Usage)?;
+    args.backup.location()?;
     if args.listen.len() > LISTENERS_MAX {
         return Err(Failure::Usage(format!(
             "--listen is given {}; the maximum is {LISTENERS_MAX}",
@@ -337,11 +352,14 @@ fn serve(args: &Args, container: &Container, command: &[OsString]) -> Result<Exi
             hosts: args.http_host.clone(),
         });
     limits::check_left(max_descriptors).map_err(Failure::Failed)?;
+    let backup = args.backup.start(&args.data_dir);
+    let backup = backup.map_err(|e| failed("starting the backup", e))?;
     if supervisor.is_none() {
         log_page_url(args, page_address);
         announce(addresses, &args.data_dir, &container.banner);
     }
     serving.run().map_err(Failure::Failed)?;
+    drop(backup);
     log::info!("stopped");
     Ok(supervisor.map_or(ExitCode::SUCCESS, |mut supervisor| supervisor.finish()))
 }

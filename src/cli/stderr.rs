@@ -77,8 +77,11 @@ pub(super) fn log_line(level: Level, target: &str, message: &str) -> String {
 
 /// Starts the log of a broker: to stderr, and without waiting for its reader. A panic is told the same way.
 pub(super) fn start_log(level: LevelFilter, format: LogFormat) {
+    // A restore at startup has started it already.
+    if FORMAT.set(format).is_err() {
+        return;
+    }
     let mut builder = log_builder(level);
-    FORMAT.get_or_init(|| format);
     if !is_file() {
         let queue = Arc::new(Queue::default());
         let writer = Arc::clone(&queue);

@@ -317,11 +317,15 @@ impl DiskFile {
     }
 
     fn open(options: &OpenOptions, path: &Path) -> io::Result<Self> {
-        Ok(Self {
+        options.open(path).map(Self::new)
+    }
+
+    pub(crate) fn new(file: fs::File) -> Self {
+        Self {
+            file: SharedFile::new(file),
             sync_error: OnceCell::new(),
-            file: SharedFile::new(options.open(path)?),
             read_ahead: RefCell::default(),
-        })
+        }
     }
 }
 

@@ -14,6 +14,7 @@ mod backup_series;
 mod completions;
 mod configuration;
 mod container;
+mod continuous_backup;
 mod dump;
 mod import;
 mod release_0_5_0;

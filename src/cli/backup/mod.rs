@@ -1,17 +1,26 @@
 //! `mini-broker backup` and `mini-broker restore`.
 
 pub(super) mod restore;
+mod stores;
+pub(super) mod supervisor;
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use super::failure::failed;
 use super::target::check_directory;
 use super::{Failure, say, signals, stdio};
+use crate::api::units::DURATIONS;
+use crate::backup::continuous::Job;
 use crate::backup::local::Backup;
-use crate::backup::{Console, url_scheme};
+use crate::backup::objects::Location;
+use crate::backup::space::Reserve;
+use crate::backup::{Console, check_data_directory, check_outside, result, url_scheme};
 use crate::config::MIN_FREE_BYTES;
+use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+use stores::AccessFlags;
 
 pub(super) const CONSOLE: Console = Console {
     print,
@@ -29,11 +38,11 @@ pub(super) struct Args {
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
-    /// The directory to create; with --keep, the one that holds the dated copies
+    /// The directory to create; with --keep, the one that holds the dated copies; or `s3://BUCKET/PREFIX`
     #[arg(value_name = "COPY")]
     copy: PathBuf,
 
-    /// Add a dated copy to COPY, then delete all but the newest N; they share unchanged segments
+    /// Add a dated copy to COPY, then delete all but the newest N; they share unchanged segments. With --follow, N counts days
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
 
@@ -44,18 +53,40 @@ pub(super) struct Args {
     /// Keep a damaged copy, and delete no older one; the exit code is still 1
     #[arg(long)]
     allow_damage: bool,
+
+    /// Keep running, and store the changes at each interval; `restore --at` can bring back each of these states
+    #[arg(long, requires = "keep")]
+    follow: bool,
+
+    /// The interval of --follow, from 100ms to 1h
+    #[arg(long, value_name = "DURATION", requires = "follow", default_value = "10s", value_parser = parse_interval)]
+    every: Duration,
+
+    /// Stop --follow at the end of stdin instead of at a signal; `serve --backup` uses this
+    #[arg(long, requires = "follow")]
+    supervised: bool,
+
+    #[command(flatten)]
+    access: AccessFlags,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   mini-broker backup data /srv/monday              one copy
   mini-broker backup data /srv/backup --keep 7     a dated copy; the newest 7 stay
-  mini-broker restore /srv/monday new-data         get the data back";
+  mini-broker restore /srv/monday new-data         get the data back
+  mini-broker backup data s3://bucket/shop --keep 7 --follow
+
+S3 needs AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and AWS_ENDPOINT_URL for a store other than Amazon's.";
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_local(&args.dir)?;
     check_directory(&args.dir)?;
-    check_local(&args.copy)?;
+    let followed = args.follow.then(|| Location::Path(args.copy.clone()));
+    if let Some(location) = stores::object_location(&args.copy)?.or(followed) {
+        store_objects(args, &location).map_err(failed)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let backup = Backup {
         dir: &args.dir,
         copy: &args.copy,
@@ -66,6 +97,59 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     let damaged = backup.run().map_err(failed)?;
     Ok(ExitCode::from(u8::from(damaged > 0)))
+}
+
+fn store_objects(args: &Args, location: &Location) -> io::Result<()> {
+    let stop = args
+        .follow
+        .then(|| stores::stop_requests(args.supervised))
+        .transpose()?;
+    check_data_directory(&args.dir)?;
+    let mut reserve = Reserve(0);
+    if let Location::Path(path) = location {
+        check_outside(path, &args.dir)?;
+        let absolute = std::path::absolute(path)?;
+        let existing = absolute.ancestors().find(|dir| dir.exists());
+        reserve = Reserve::for_backup(&args.dir, existing.unwrap_or(path));
+    }
+    let store = location.open(
+        args.access.into(),
+        args.min_free_bytes.map_or(reserve, Reserve),
+    );
+    let store = store.inspect_err(|error| record_failure(args, location, error))?;
+    let job = Job {
+        root: &args.dir,
+        location,
+        store,
+        keep: args.keep,
+        console: CONSOLE,
+    };
+    match stop {
+        Some(stop) => job.follow(args.every, &stop),
+        None => job.once(args.allow_damage),
+    }
+}
+
+/// Lets `status` show a nightly backup that lacks its variables.
+fn record_failure(args: &Args, location: &Location, error: &io::Error) {
+    if !args.follow {
+        let problem = Some(format!("the backup to {location} failed: {error}"));
+        let _ = result::record(
+            &args.dir,
+            Kind::Single,
+            LastBackup {
+                problem,
+                ..LastBackup::default()
+            },
+        );
+    }
+}
+
+fn parse_interval(text: &str) -> Result<Duration, &'static str> {
+    match DURATIONS.parse(text) {
+        Some(ms @ 100..=3_600_000) => Ok(Duration::from_millis(ms)),
+        _ => Err("expected a duration from 100ms to 1h, such as 10s"),
+    }
 }
 
 /// Refuses a URL, which would otherwise name a local directory. Only its scheme is shown, because it may contain a password.

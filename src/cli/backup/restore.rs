@@ -1,41 +1,202 @@
 //! `mini-broker restore`.
 
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::stores::{AccessFlags, object_location};
 use super::{CONSOLE, check_local};
+use crate::backup::continuous::{self, Catalog, Selection, exact_time};
+use crate::backup::objects::{Location, ObjectStore};
 use crate::backup::restore::Restore;
+use crate::backup::space::Reserve;
+use crate::backup::{format_time, now_ms};
 use crate::cli::failure::{Failure, failed};
+use crate::cli::online::{Cell, Rows};
+use crate::cli::say;
+use crate::timestamp::to_rfc3339;
 
 /// Copy a backup into a new data directory, and verify it.
 ///
 /// Never overwrites data, and does not change the backup. It also takes copies that an older version, cp or a snapshot made.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = "Examples:\n  mini-broker restore /srv/monday data")]
+#[command(after_long_help = EXAMPLES)]
 pub(in crate::cli) struct Args {
-    /// The backup
+    /// The backup: a directory, or `s3://BUCKET/PREFIX`
     #[arg(value_name = "COPY")]
     copy: PathBuf,
 
     /// The data directory, which must be missing or empty
-    #[arg(value_name = "DIR")]
-    dir: PathBuf,
+    #[arg(value_name = "DIR", required_unless_present = "list")]
+    dir: Option<PathBuf>,
 
     /// Restore what is left of a damaged or incomplete backup; the exit code is still 1
     #[arg(long)]
     allow_damage: bool,
+
+    /// Restore the last state up to this time, such as '2026-12-28 09:30'; UTC unless it ends with an offset such as +01:00
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<i64>,
+
+    /// Restore from this copy of --list; needed if the history has forked
+    #[arg(long = "copy", value_name = "NAME")]
+    name: Option<String>,
+
+    /// Only print the copies in a bucket or a continuous backup, and the times that each covers
+    #[arg(long, conflicts_with_all = ["dir", "at", "name", "allow_damage"])]
+    list: bool,
+
+    /// With --list, print one JSON object per line
+    #[arg(long, conflicts_with = "dir")]
+    json: bool,
+
+    #[command(flatten)]
+    access: AccessFlags,
 }
 
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker restore /srv/monday data
+  mini-broker restore s3://bucket/shop data                            the newest state
+  mini-broker restore s3://bucket/shop data --at '2026-12-28 09:30'    an earlier one
+  mini-broker restore s3://bucket/shop --list";
+
 pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
-    check_local(&args.dir)?;
-    check_local(&args.copy)?;
-    let restore = Restore {
-        dir: &args.dir,
+    let cannot_restore = |error: io::Error| failed(format!("cannot restore: {error}"));
+    args.dir.as_deref().map_or(Ok(()), check_local)?;
+    let target = args.dir.as_deref().map(|dir| Restore {
+        dir,
         allow_damage: args.allow_damage,
         console: CONSOLE,
+    });
+    let damaged = match (object_location(&args.copy)?, target) {
+        (Some(location), target) => {
+            let store = location
+                .open(args.access.into(), Reserve(0))
+                .map_err(failed)?;
+            let catalog = read_catalog(&*store, &location)?;
+            let Some(target) = target else {
+                return list(&*store, &catalog, args.json).map(|()| ExitCode::SUCCESS);
+            };
+            let selection = Selection {
+                copy: args.name.as_deref(),
+                at_ms: args.at,
+            };
+            continuous::restore(&*store, &catalog, selection, &target)
+        }
+        (None, Some(target)) if args.at.is_none() && args.name.is_none() => {
+            target.run_from(&args.copy).inspect(|_| {
+                // Without the note, a continuous backup only warns of a fork.
+                let _ = continuous::note_restore(target.dir);
+            })
+        }
+        (None, _) => {
+            return Err(failed(format!(
+                "{} holds no continuous backup, which --list, --at and --copy need; restore a plain copy by its path",
+                args.copy.display()
+            )));
+        }
     };
-    let damaged = restore
-        .run_from(&args.copy)
-        .map_err(|error| failed(format!("cannot restore: {error}")))?;
-    Ok(ExitCode::from(u8::from(damaged > 0)))
+    Ok(ExitCode::from(u8::from(
+        damaged.map_err(cannot_restore)? > 0,
+    )))
+}
+
+fn read_catalog(store: &dyn ObjectStore, location: &Location) -> Result<Catalog, Failure> {
+    let catalog = Catalog::read(store).map_err(failed)?;
+    if catalog.is_empty() {
+        return Err(failed(format!(
+            "found no backup in {location}; give the same location as for the backup"
+        )));
+    }
+    Ok(catalog)
+}
+
+fn list(store: &dyn ObjectStore, catalog: &Catalog, is_json: bool) -> Result<(), Failure> {
+    let mut rows = Rows::new(is_json);
+    for copy in catalog.summaries(store).map_err(failed)? {
+        rows.row(&[
+            ("copy", copy.name.as_str().into()),
+            ("from", Cell::of(copy.from_ms.map(exact_time).as_deref())),
+            ("to", Cell::of(copy.to_ms.map(exact_time).as_deref())),
+            ("points", copy.points.into()),
+            ("bytes", Cell::of(copy.bytes)),
+            ("continues", Cell::of(copy.continues)),
+            ("directory", Cell::of(copy.directory_id.as_deref())),
+        ]);
+        if !copy.is_complete {
+            say(&format!(
+                "the copy {} has missing or damaged points",
+                copy.name
+            ));
+        }
+    }
+    rows.print()?;
+    if let Some(fork) = catalog.fork() {
+        say(&fork);
+    }
+    Ok(())
+}
+
+/// RFC 3339, in which the seconds and the offset are optional.
+fn parse_time(text: &str) -> Result<i64, String> {
+    /// The clock of the backup's machine may have been ahead.
+    const SKEW_MAX_MS: i64 = 10 * 60_000;
+    let parse = || {
+        let (date, rest) = text.split_once(['T', ' '])?;
+        let rest = rest.trim_end_matches("UTC").replace(' ', "");
+        let (time, zone) = rest.split_at(rest.find(['+', '-', 'Z']).unwrap_or(rest.len()));
+        let seconds = if time.len() == "09:30".len() {
+            ":00"
+        } else {
+            ""
+        };
+        let zone = if zone.is_empty() { "Z" } else { zone };
+        let time = OffsetDateTime::parse(
+            &to_rfc3339(&format!("{date}T{time}{seconds}{zone}")),
+            &Rfc3339,
+        )
+        .ok()?;
+        Some(time.unix_timestamp() * 1000 + i64::from(time.millisecond()))
+    };
+    match parse() {
+        Some(time) if time > now_ms() + SKEW_MAX_MS => Err(format!(
+            "that is in the future: it is {} now. For a local time, add its offset, such as +01:00",
+            format_time(now_ms())
+        )),
+        Some(time) => Ok(time),
+        None => Err(
+            "expected a date and time, such as '2026-12-28 09:30' or 2026-12-28T10:30:15+01:00"
+                .to_owned(),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_time;
+
+    #[test]
+    fn a_time_is_utc_unless_it_has_an_offset() {
+        for text in [
+            "1970-01-01 09:30",
+            "1970-01-01T09:30:00Z",
+            "1970-01-01 10:30 +0100",
+            "1970-01-01 04:30-05:00",
+        ] {
+            assert_eq!(parse_time(text), Ok(34_200_000), "{text}");
+        }
+        assert_eq!(parse_time("1970-01-01T00:00:01.234Z"), Ok(1234));
+        for text in [
+            "09:30",
+            "1970-01-01",
+            "1970-01-01 09:30 CET",
+            "9999-01-01 00:00",
+        ] {
+            assert!(parse_time(text).is_err(), "{text}");
+        }
+    }
 }

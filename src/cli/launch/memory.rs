@@ -14,6 +14,9 @@ const COMPACTION_BUFFER: &str = "log.cleaner.dedupe.buffer.size";
 const CONNECTIONS_DIVISOR: u64 = 4;
 const COMPACTION_DIVISOR: u64 = 8;
 
+/// What the process of `--backup` needs for its blocks.
+const BACKUP_BYTES: u64 = 64 << 20;
+
 /// Every other source of settings wins over these defaults.
 pub(super) fn fit_defaults(plan: &mut Plan) -> Result<(), String> {
     let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -22,6 +25,8 @@ pub(super) fn fit_defaults(plan: &mut Plan) -> Result<(), String> {
 
 fn fit(limit: u64, plan: &mut Plan) -> Result<(), String> {
     let origin = Origin::new(Rank::Image, "memory limit");
+    let backups = plan.flag("backup").len() as u64;
+    let limit = limit - (backups * BACKUP_BYTES).min(limit / 2);
     let share = |divisor: u64| (limit / divisor).max(MAX_MEMORY_BYTES.min);
     let (connections, compaction) = (share(CONNECTIONS_DIVISOR), share(COMPACTION_DIVISOR));
     if connections < MAX_MEMORY_BYTES.default {

@@ -105,10 +105,8 @@ pub(super) fn run(
     command: &[OsString],
 ) -> Result<ExitCode, Failure> {
     let is_temporary = launch.temp || !command.is_empty();
-    if is_temporary && matches.value_source("data_dir") == Some(ValueSource::CommandLine) {
-        return Err(Failure::Usage(
-            "--data-dir cannot be used with `run` or --temp, which delete their data; use `mini-broker serve` without --temp to keep it".to_owned(),
-        ));
+    if is_temporary {
+        check_temporary(matches)?;
     }
     let temporary = is_temporary.then(TemporaryData::create).transpose()?;
     let mut plan = Plan::default();
@@ -136,6 +134,10 @@ pub(super) fn run(
             "{} is a data directory of Apache Kafka, and nothing in it was changed; choose another with --data-dir, and copy the topics from the running Kafka with `mini-broker mirror`",
             data_dir.display()
         )));
+    }
+    if !launch.check && args.restore_if_empty()? {
+        // The plan depends on what the directory holds.
+        return run(launch, matches, command);
     }
     args.check_protection(plan.needs_users.as_deref(), plan.needs_tls.as_deref())?;
     if let Some(cause) = &plan.needs_no_policy {
@@ -166,6 +168,17 @@ pub(super) fn run(
         extras.volume_warning = plan.volume_warning;
     }
     serve::run_with(&args, &plan.warnings, &extras, command)
+}
+
+fn check_temporary(matches: &ArgMatches) -> Result<(), Failure> {
+    for (id, flag) in [("data_dir", "--data-dir"), ("backup", "--backup")] {
+        if matches.value_source(id) == Some(ValueSource::CommandLine) {
+            return Err(Failure::Usage(format!(
+                "{flag} cannot be used with `run` or --temp, which delete their data; use `mini-broker serve` without --temp to keep it"
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl Launch {
@@ -341,6 +354,8 @@ impl TemporaryData {
     fn apply(&self, plan: &mut Plan) {
         let origin = Origin::new(Rank::Flag, "temporary");
         plan.set("data-dir", [&self.directory.path], &origin);
+        // A test that inherits `MINI_BROKER_BACKUP` must not touch that backup.
+        plan.set("backup", [""; 0], &origin);
         let origin = Origin::new(Rank::Image, "temporary");
         plan.set("listen", [TEMPORARY_LISTEN], &origin);
         plan.set("fsync", [TEMPORARY_FSYNC], &origin);

@@ -233,7 +233,9 @@ impl<F: Fs> DataDir<F> {
                 Some((topic, partition)) if entry.is_dir => topics
                     .get(topic)
                     .is_some_and(|topic| partition < topic.partitions),
-                _ => name.is_some_and(|name| OURS.contains(&name) || is_report(name)),
+                _ => name.is_some_and(|name| {
+                    OURS.contains(&name) || is_report(name) || super::restore::is_backup_state(name)
+                }),
             };
             if !is_known {
                 let path = self.root.join(&entry.name);

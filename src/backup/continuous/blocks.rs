@@ -1,0 +1,160 @@
+//! Blocks: compressed bytes, named by the SHA-256 of their content.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+use crate::backup::objects::ObjectStore;
+
+/// The largest block. Unit tests use small ones, to cross many boundaries.
+pub(super) const BLOCK_BYTES: u64 = if cfg!(test) { 16 << 10 } else { 8 << 20 };
+
+/// The backup shares its processors with the broker.
+pub(super) const ZSTD_LEVEL: i32 = 1;
+
+const FOLDER: &str = "blocks";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(super) struct Sha256([u8; 32]);
+
+impl Sha256 {
+    pub(super) fn of(bytes: &[u8]) -> Self {
+        let mut hash = [0; 32];
+        hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
+        Self(hash)
+    }
+
+    pub(super) fn block_key(self) -> String {
+        format!("{FOLDER}/{self}")
+    }
+}
+
+impl fmt::Display for Sha256 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl From<Sha256> for String {
+    fn from(hash: Sha256) -> Self {
+        hash.to_string()
+    }
+}
+
+impl TryFrom<String> for Sha256 {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let byte = |index: usize| u8::from_str_radix(text.get(2 * index..2 * index + 2)?, 16).ok();
+        let hash = Self(std::array::from_fn(|index| byte(index).unwrap_or(0)));
+        (hash.to_string() == text)
+            .then_some(hash)
+            .ok_or("invalid hash")
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Block {
+    pub(super) hash: Sha256,
+    /// Before compression.
+    pub(super) bytes: u64,
+}
+
+impl Block {
+    pub(super) fn read(self, store: &dyn ObjectStore) -> io::Result<Vec<u8>> {
+        let key = self.hash.block_key();
+        let object = store
+            .get(&key)?
+            .ok_or_else(|| unusable(&key, "is missing"))?;
+        match zstd::bulk::decompress(&object, to_usize(self.bytes.min(BLOCK_BYTES))) {
+            Ok(content) if Self::of(&content) == self => Ok(content),
+            _ => Err(unusable(&key, "is damaged")),
+        }
+    }
+
+    fn of(content: &[u8]) -> Self {
+        Self {
+            hash: Sha256::of(content),
+            bytes: content.len() as u64,
+        }
+    }
+}
+
+pub(super) fn total_bytes(blocks: &[Block]) -> u64 {
+    blocks.iter().map(|block| block.bytes).sum()
+}
+
+pub(super) fn to_usize(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+/// The error for an object that is missing or damaged, in a store that works.
+pub(super) fn unusable(key: &str, reason: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("the object {key} {reason}"))
+}
+
+pub(super) fn is_unusable(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::InvalidData
+}
+
+pub(super) fn if_usable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if is_unusable(&error) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The blocks that were stored before `time`, in seconds by the store's clock. An emptied one counts as missing.
+pub(super) fn list_before(store: &dyn ObjectStore, time: i64) -> io::Result<HashSet<Sha256>> {
+    let objects = store.list(FOLDER)?.objects.into_iter();
+    let older = objects.filter(|object| object.stored_at < time && !object.is_empty);
+    Ok(older
+        .filter_map(|object| object.name.try_into().ok())
+        .collect())
+}
+
+pub(super) fn list(store: &dyn ObjectStore) -> io::Result<HashSet<Sha256>> {
+    list_before(store, i64::MAX)
+}
+
+/// Uploads the blocks that the store lacks.
+pub(super) struct Uploader {
+    store: Arc<dyn ObjectStore>,
+    present: Mutex<HashSet<Sha256>>,
+}
+
+impl Uploader {
+    pub(super) fn new(store: Arc<dyn ObjectStore>) -> io::Result<Self> {
+        let present = Mutex::new(list(&*store)?);
+        Ok(Self { store, present })
+    }
+
+    fn present(&self) -> MutexGuard<'_, HashSet<Sha256>> {
+        self.present.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn has(&self, block: &Block) -> bool {
+        self.present().contains(&block.hash)
+    }
+
+    pub(super) fn put(&self, content: Vec<u8>) -> io::Result<Block> {
+        let block = Block::of(&content);
+        if !self.has(&block) {
+            let object = zstd::bulk::compress(&content, ZSTD_LEVEL)?;
+            drop(content);
+            self.store.put(&block.hash.block_key(), &object)?;
+            self.present().insert(block.hash);
+        }
+        Ok(block)
+    }
+
+    pub(super) fn delete(&self, hash: Sha256) -> io::Result<()> {
+        self.present().remove(&hash);
+        self.store.delete(&hash.block_key())
+    }
+}

@@ -1,0 +1,184 @@
+//! Restores a point. If that is unusable, it names an earlier one, but never goes back by itself.
+
+use std::io;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use super::blocks::{self, Sha256, if_usable, is_unusable, unusable};
+use super::catalog::{Catalog, DatedCopy, LATE_POINTS_MAX};
+use super::identity::State;
+use super::parallel::{self, REQUESTS};
+use super::point::{self, Point, exact_time};
+use super::progress;
+use super::replay::Replay;
+use crate::backup::format_time;
+use crate::backup::objects::ObjectStore;
+use crate::backup::restore::{Restore, Staged};
+
+/// The default is the newest point.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Selection<'a> {
+    pub(crate) copy: Option<&'a str>,
+    /// The last point up to this time.
+    pub(crate) at_ms: Option<i64>,
+}
+
+/// Returns the number of damaged places that `target` accepted.
+pub(crate) fn restore(
+    store: &dyn ObjectStore,
+    catalog: &Catalog,
+    selection: Selection<'_>,
+    target: &Restore<'_>,
+) -> io::Result<u64> {
+    let download = Download::new(store, catalog, selection)?;
+    target.run(&mut |dir| download.write_to(dir))
+}
+
+pub(super) struct Download<'a> {
+    store: &'a dyn ObjectStore,
+    catalog: &'a Catalog,
+    copy: &'a DatedCopy,
+    at_ms: i64,
+    /// Whether the user chose the point, and so gives up all later ones.
+    is_chosen: bool,
+    bad_block: OnceLock<Sha256>,
+}
+
+impl<'a> Download<'a> {
+    pub(super) fn new(
+        store: &'a dyn ObjectStore,
+        catalog: &'a Catalog,
+        selection: Selection<'_>,
+    ) -> io::Result<Self> {
+        const LIST: &str = "`mini-broker restore --list` shows";
+        let copies = match (selection.copy, catalog.fork()) {
+            (Some(name), _) => std::slice::from_ref(catalog.find(name).ok_or_else(|| {
+                io::Error::other(format!("there is no copy {name:?}; {LIST} the names"))
+            })?),
+            (None, Some(fork)) => {
+                return Err(io::Error::other(format!(
+                    "{fork}. Choose one with `mini-broker restore --copy NAME`; {LIST} their times"
+                )));
+            }
+            (None, None) => &catalog.copies,
+        };
+        let at_ms = selection.at_ms.unwrap_or(i64::MAX);
+        let copy = copies
+            .iter()
+            .rfind(|copy| selection.at_ms.is_none() || copy.had_begun_at(at_ms));
+        let copy = copy.ok_or_else(|| {
+            io::Error::other(format!(
+                "the backup begins after {}; {LIST} its times",
+                exact_time(at_ms)
+            ))
+        })?;
+        Ok(Self {
+            store,
+            catalog,
+            copy,
+            at_ms,
+            is_chosen: selection.at_ms.is_some() || selection.copy.is_some(),
+            bad_block: OnceLock::new(),
+        })
+    }
+
+    pub(super) fn write_to(&self, dir: &Path) -> io::Result<Staged> {
+        match self.replay(dir) {
+            Err(error) if is_unusable(&error) => Err(io::Error::other(format!(
+                "{error}; {}",
+                self.alternative()?
+            ))),
+            result => result,
+        }
+    }
+
+    /// Records which points the restored directory may replace. `sequence` is that of the restored point.
+    fn note(&self, dir: &Path, sequence: u64) -> io::Result<()> {
+        let mut copies = self.catalog.copies.iter().rev();
+        let newest = copies.find_map(|copy| copy.first.as_ref());
+        let newest = newest.filter(|_| self.catalog.fork().is_none());
+        let noted = State::update(dir, &|state| {
+            state.replaces = newest.map(|point| point.directory_id.clone());
+            state.replaced_sequence = if self.is_chosen {
+                u64::MAX
+            } else {
+                sequence.saturating_add(LATE_POINTS_MAX)
+            };
+        });
+        noted.map(drop)
+    }
+
+    fn replay(&self, dir: &Path) -> io::Result<Staged> {
+        let (mut replay, mut time, mut sequence) = (Replay::new(dir), None, 0);
+        self.each_point(self.copy, &mut |point| {
+            time = Some(format_time(point.header.time_ms));
+            sequence = point.header.sequence;
+            replay.apply(point)
+        })?;
+        let ends = replay.finish(&|block| {
+            block.read(self.store).inspect_err(|_| {
+                let _ = self.bad_block.set(block.hash);
+            })
+        })?;
+        self.note(dir, sequence)?;
+        Ok(Staged { time, ends })
+    }
+
+    /// Visits the points up to the selected time, and checks that they form a chain.
+    fn each_point(
+        &self,
+        copy: &DatedCopy,
+        visit: &mut dyn FnMut(&Point) -> io::Result<()>,
+    ) -> io::Result<()> {
+        const BATCH: usize = 2 * REQUESTS;
+        let last = self.catalog.last_known(copy);
+        let bar = progress::count("reading points", last.saturating_add(1));
+        let mut previous = None;
+        for first in (0..=last).step_by(BATCH) {
+            let numbers: Vec<_> = (first..=last).take(BATCH).collect();
+            // An error counts only if that point is needed.
+            let read = |&number: &u64| Ok(Point::read(self.store, &copy.name, number));
+            for result in parallel::map(&numbers, REQUESTS, read)? {
+                let (point, link) = result?;
+                if point.header.time_ms > self.at_ms {
+                    return Ok(());
+                }
+                if previous.is_some() && previous != point.header.previous {
+                    let key = point::key(&link.copy, link.number);
+                    return Err(unusable(&key, "does not follow the previous point"));
+                }
+                visit(&point)?;
+                if point.header.time_ms == self.at_ms {
+                    return Ok(());
+                }
+                previous = Some(link);
+                bar.inc(1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Names the newest earlier point whose objects are all there.
+    fn alternative(&self) -> io::Result<String> {
+        let mut present = blocks::list(self.store)?;
+        present.retain(|hash| Some(hash) != self.bad_block.get());
+        let newest_first = self.catalog.copies.iter().rev();
+        for copy in newest_first.skip_while(|copy| copy.name != self.copy.name) {
+            let mut usable = None;
+            if_usable(self.each_point(copy, &mut |point| {
+                if let Some(block) = point.blocks().find(|block| !present.contains(&block.hash)) {
+                    return Err(unusable(&block.hash.block_key(), "is missing"));
+                }
+                usable = Some(point.header.time_ms);
+                Ok(())
+            }))?;
+            if let Some(time) = usable.map(exact_time) {
+                return Ok(format!(
+                    "for the newest usable state, run `mini-broker restore` with --copy {} --at {time}",
+                    copy.name
+                ));
+            }
+        }
+        Ok("no earlier state is usable either".to_owned())
+    }
+}

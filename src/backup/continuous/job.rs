@@ -1,0 +1,261 @@
+//! Runs a backup to an object store, once or continuously, and records how it goes.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use super::identity;
+use super::upkeep::{DAMAGED, Findings, Keep};
+use super::writer::{IDLE_INTERVAL_MS, Writer};
+use crate::backup::objects::{Location, ObjectStore};
+use crate::backup::{Console, now_ms, result, verify};
+use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+
+const INSPECTION_INTERVAL: Duration = Duration::from_hours(1);
+
+/// The interval after a start, which may have caused a fork, and during a fork.
+const SHORT_INSPECTION_INTERVAL: Duration = Duration::from_mins(1);
+const EARLY_INSPECTIONS: u32 = 3;
+
+/// A point may be this late before the broker warns.
+const GRACE_MS: i64 = 60_000;
+
+pub(crate) struct Job<'a> {
+    pub(crate) root: &'a Path,
+    pub(crate) location: &'a Location,
+    pub(crate) store: Arc<dyn ObjectStore>,
+    pub(crate) keep: Option<u16>,
+    pub(crate) console: Console,
+}
+
+impl Job<'_> {
+    /// Stores one copy. If that has a problem, it is kept, but the result is an error.
+    pub(crate) fn once(&self, allow_damage: bool) -> io::Result<()> {
+        let _lock = identity::lock(self.root, self.location)?;
+        let mut outcome = LastBackup::default();
+        let stored = self.store_copy(allow_damage, &mut outcome);
+        if let Err(error) = stored {
+            outcome.problem = Some(self.failure(&error));
+        }
+        let problem = outcome.problem.clone();
+        if let Err(error) = result::record(self.root, Kind::Single, outcome) {
+            self.warn_unrecorded(&error);
+        }
+        if let Some(problem) = problem {
+            return Err(io::Error::other(problem));
+        }
+        (self.console.print)(&format!("the backup is complete: {}", self.location));
+        Ok(())
+    }
+
+    fn store_copy(&self, allow_damage: bool, outcome: &mut LastBackup) -> io::Result<()> {
+        let mut writer = self.open()?;
+        let is_damaged = verify::count_damage(self.root)? > 0;
+        if is_damaged && !allow_damage {
+            return Err(io::Error::other(format!(
+                "{DAMAGED}, or give --allow-damage"
+            )));
+        }
+        writer.round(now_ms())?;
+        if let Some(inspection) =
+            writer.inspection(self.keep.filter(|_| !is_damaged).map(Keep::Copies))
+        {
+            writer.apply(inspection.run()?);
+        }
+        while writer.sweep() {}
+        let problem = writer.problem().or(is_damaged.then(|| DAMAGED.to_owned()));
+        outcome.problem = problem.map(|problem| self.attention(&problem));
+        outcome.good_ms = writer.good_ms().filter(|_| !is_damaged);
+        Ok(())
+    }
+
+    /// Stores a point at each interval, and a last one after `stop`. Only a failed start or last point is an error.
+    pub(crate) fn follow(&self, every: Duration, stop: &Receiver<()>) -> io::Result<()> {
+        let lock = identity::lock(self.root, self.location)?;
+        let mut follower =
+            Follower::new(self, every).map_err(|error| io::Error::other(self.failure(&error)))?;
+        // The lock file is empty until this location has a point.
+        let mut unused = lock
+            .as_ref()
+            .filter(|file| file.metadata().is_ok_and(|found| found.len() == 0));
+        follower.writer.was_emptied =
+            lock.is_some() && unused.is_none() && follower.writer.is_first();
+        loop {
+            let next = Instant::now() + every;
+            follower.round();
+            if let Some(file) = unused.take_if(|_| follower.writer.stored.is_some()) {
+                let _ = file.set_len(1);
+            }
+            let mut has_garbage = true;
+            loop {
+                has_garbage = has_garbage && follower.writer.sweep();
+                let left = next.saturating_duration_since(Instant::now());
+                let wait = if has_garbage { Duration::ZERO } else { left };
+                if stop.recv_timeout(wait) != Err(RecvTimeoutError::Timeout) {
+                    return follower.finish();
+                }
+                if wait == left {
+                    break;
+                }
+            }
+        }
+    }
+
+    fn open(&self) -> io::Result<Writer> {
+        let writer = Writer::open(self.root, Arc::clone(&self.store), self.console, now_ms())?;
+        if writer.is_first() {
+            (self.console.print)(&format!(
+                "this is the first backup in {}. It will hold password hashes, TLS keys, and deleted records until their copies expire, so keep it private and encrypted",
+                self.location
+            ));
+        }
+        Ok(writer)
+    }
+
+    fn failure(&self, error: &io::Error) -> String {
+        format!("the backup to {} failed: {error}", self.location)
+    }
+
+    fn attention(&self, problem: &str) -> String {
+        format!("the backup to {} needs attention: {problem}", self.location)
+    }
+
+    fn warn_unrecorded(&self, error: &io::Error) {
+        (self.console.warn)(&format!(
+            "`status` will not show this backup, because its result cannot be recorded: {error}"
+        ));
+    }
+}
+
+pub(super) struct Follower<'a> {
+    job: &'a Job<'a>,
+    writer: Writer,
+    started_ms: i64,
+    /// The age at which the last point is overdue.
+    age_max_ms: i64,
+    /// Listing and pruning take many requests, so they run beside the rounds.
+    inspection: Option<JoinHandle<io::Result<Findings>>>,
+    /// The copy and time of the latest inspection; `None` after an outage.
+    inspected: Option<(String, Instant)>,
+    inspections: u32,
+    inspection_error: Option<io::Error>,
+    problem: Option<String>,
+    has_warned_unrecorded: bool,
+}
+
+impl<'a> Follower<'a> {
+    pub(super) fn new(job: &'a Job<'a>, every: Duration) -> io::Result<Self> {
+        let every_ms = i64::try_from(every.as_millis()).map_err(io::Error::other)?;
+        let mut follower = Self {
+            job,
+            writer: job.open()?,
+            started_ms: now_ms(),
+            age_max_ms: every_ms + IDLE_INTERVAL_MS + GRACE_MS,
+            inspection: None,
+            inspected: None,
+            inspections: 0,
+            inspection_error: None,
+            problem: None,
+            has_warned_unrecorded: false,
+        };
+        follower.record(true);
+        Ok(follower)
+    }
+
+    pub(super) fn round(&mut self) {
+        let problem = match self.writer.round(now_ms()) {
+            Ok(()) => {
+                self.inspect();
+                self.lasting_problem()
+            }
+            Err(error) => {
+                self.inspected = None;
+                Some(self.job.failure(&error))
+            }
+        };
+        let Job {
+            console, location, ..
+        } = self.job;
+        match &problem {
+            _ if problem == self.problem => {}
+            Some(problem) => (console.warn)(problem),
+            None => (console.print)(&format!("the backup to {location} works again")),
+        }
+        self.problem = problem;
+        self.record(true);
+    }
+
+    fn finish(mut self) -> io::Result<()> {
+        let failure = self
+            .writer
+            .round(now_ms())
+            .err()
+            .map(|error| self.job.failure(&error));
+        self.problem = failure.clone().or_else(|| self.lasting_problem());
+        self.record(false);
+        if let Some(failure) = failure {
+            return Err(io::Error::other(failure));
+        }
+        (self.job.console.print)(&format!("the backup is complete: {}", self.job.location));
+        Ok(())
+    }
+
+    fn lasting_problem(&self) -> Option<String> {
+        const EMPTIED: &str = "its earlier copies are gone, so it began anew; check the mount or the endpoint, and restart it";
+        let emptied = self.writer.was_emptied.then(|| EMPTIED.to_owned());
+        let unchecked = self
+            .inspection_error
+            .as_ref()
+            .map(|error| format!("it cannot be checked: {error}"));
+        Some(
+            self.job
+                .attention(&self.writer.problem().or(unchecked).or(emptied)?),
+        )
+    }
+
+    /// Collects the findings of an inspection, and starts the next if it is due.
+    fn inspect(&mut self) {
+        if let Some(thread) = self.inspection.take_if(|thread| thread.is_finished())
+            && let Ok(findings) = thread.join()
+        {
+            self.inspection_error = findings.map(|findings| self.writer.apply(findings)).err();
+        }
+        let is_unsettled = self.inspections <= EARLY_INSPECTIONS
+            || self.writer.fork.is_some()
+            || self.inspection_error.is_some();
+        let interval = if is_unsettled {
+            SHORT_INSPECTION_INTERVAL
+        } else {
+            INSPECTION_INTERVAL
+        };
+        let is_due = match (&self.inspected, &self.writer.stored) {
+            (Some((copy, time)), Some(point)) => *copy != point.copy || time.elapsed() >= interval,
+            _ => true,
+        };
+        if is_due
+            && self.inspection.is_none()
+            && let Some(inspection) = self.writer.inspection(self.job.keep.map(Keep::Days))
+        {
+            self.inspected = Some((inspection.copy.clone(), Instant::now()));
+            self.inspections += 1;
+            self.inspection = Some(thread::spawn(|| inspection.run()));
+        }
+    }
+
+    fn record(&mut self, is_running: bool) {
+        let stored_ms = self.writer.stored.as_ref().map(|point| point.time_ms);
+        let outcome = LastBackup {
+            good_ms: self.writer.good_ms(),
+            problem: self.problem.clone(),
+            due_ms: is_running.then(|| stored_ms.unwrap_or(self.started_ms) + self.age_max_ms),
+        };
+        if let Err(error) = result::record(self.job.root, Kind::Continuous, outcome)
+            && !std::mem::replace(&mut self.has_warned_unrecorded, true)
+        {
+            self.job.warn_unrecorded(&error);
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Backups as objects: a copy is a chain of points, and each point stores what changed since the previous cut.
+//!
+//! docs/internals/backup-objects.md describes the objects and the rules.
+
+mod blocks;
+mod capture;
+mod catalog;
+mod changes;
+mod download;
+mod identity;
+mod job;
+mod parallel;
+mod point;
+mod progress;
+mod replay;
+mod scan;
+mod startup;
+mod upkeep;
+mod writer;
+
+pub(crate) use catalog::Catalog;
+pub(crate) use download::{Selection, restore};
+pub(crate) use identity::note_restore;
+pub(crate) use job::Job;
+pub(crate) use point::exact_time;
+pub(crate) use startup::prepare;
+
+#[cfg(test)]
+mod tests;

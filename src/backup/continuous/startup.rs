@@ -1,0 +1,97 @@
+//! What `serve --backup` does before the broker opens its directory.
+
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use std::{io, thread};
+
+use super::catalog::{self, Catalog, FOREIGN};
+use super::download::{self, Selection};
+use super::identity::Identity;
+use crate::backup::Console;
+use crate::backup::files::list;
+use crate::backup::objects::{Location, ObjectStore};
+use crate::backup::restore::{Restore, is_empty};
+use crate::storage::data_dir::{PROPERTIES, TOPICS};
+
+/// How long a broker that has its data waits for the store.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Restores an empty directory, and refuses one that the backup does not belong to. Returns whether it restored.
+pub(crate) fn prepare(
+    dir: &Path,
+    location: &Location,
+    store: Arc<dyn ObjectStore>,
+    console: Console,
+) -> io::Result<bool> {
+    if !is_empty(dir)? {
+        return check_owner(dir, store, console).map(|()| false);
+    }
+    let catalog = Catalog::read(&*store).map_err(|error| unknown_state(&error))?;
+    if catalog.is_empty() {
+        (console.warn)(&format!(
+            "found no backup in {location}, so the broker starts empty"
+        ));
+        return Ok(false);
+    }
+    (console.print)(&format!(
+        "{} is empty; restoring it from {location}",
+        dir.display()
+    ));
+    let target = Restore {
+        dir,
+        allow_damage: false,
+        console,
+    };
+    download::restore(&*store, &catalog, Selection::default(), &target).map_err(|error| {
+        io::Error::other(format!("{error}. To use --at, --copy or --allow-damage, run `mini-broker restore` before you start the broker"))
+    })?;
+    Ok(true)
+}
+
+fn unknown_state(error: &io::Error) -> io::Error {
+    io::Error::other(format!(
+        "{error}. A broker without data starts only if it can look for a backup"
+    ))
+}
+
+fn check_owner(dir: &Path, store: Arc<dyn ObjectStore>, console: Console) -> io::Result<()> {
+    let identity = if dir.join(PROPERTIES).exists() {
+        Identity::read(dir)?
+    } else {
+        Identity::default()
+    };
+    let has_topics = list(&dir.join(TOPICS)).is_ok_and(|topics| !topics.is_empty());
+    let is_foreign = if has_topics || identity.sequence > 0 {
+        let (sender, receiver) = mpsc::channel();
+        thread::spawn(move || sender.send(is_foreign(&*store, &identity)));
+        // The backup process repeats the check before it writes, and reports the cause.
+        let Ok(Ok(is_foreign)) = receiver.recv_timeout(CHECK_TIMEOUT) else {
+            (console.warn)(
+                "the backup cannot be checked now, so the broker starts with the data that it has",
+            );
+            return Ok(());
+        };
+        is_foreign
+    } else {
+        is_foreign(&*store, &identity).map_err(|error| unknown_state(&error))?
+    };
+    if is_foreign {
+        return Err(io::Error::other(format!(
+            "{FOREIGN}. Nothing was restored, because {} is not empty",
+            dir.display()
+        )));
+    }
+    Ok(())
+}
+
+fn is_foreign(store: &dyn ObjectStore, identity: &Identity) -> io::Result<bool> {
+    // The usual case needs no listing of points.
+    if let Some(newest) = catalog::names(store)?.last()
+        && catalog::header(store, newest, 0)?.is_some_and(|point| identity.may_continue(&point))
+    {
+        return Ok(false);
+    }
+    let catalog = Catalog::read(store)?;
+    Ok(!catalog.is_empty() && catalog.newest_of(identity).is_none())
+}

@@ -1,0 +1,195 @@
+//! Which bytes a round stores.
+
+use std::fs::{self, File};
+use std::time::Duration;
+
+use super::memory::Fate;
+use super::site::{CONSOLE, DAY_MS, NOW, Site, last_time};
+use crate::backup::continuous::Job;
+use crate::backup::continuous::job::Follower;
+use crate::backup::continuous::writer::Writer;
+use crate::backup::objects::Location;
+use crate::fs::disk::DiskFs;
+use crate::long;
+use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+
+#[test]
+fn every_point_restores_although_requests_fail_repeat_and_arrive_late() {
+    let mut rng = fastrand::Rng::with_seed(long::seed());
+    let mut site = Site::new();
+    site.ask("CREATE small partitions=3 segment.bytes=40000");
+    let mut writer = site.writer().unwrap();
+    let mut faults = rng.fork();
+    site.store.on_request(move |_| match faults.u8(..24) {
+        0 => Fate::Refused,
+        1 => Fate::Unconfirmed,
+        2 => Fate::Delayed,
+        _ => Fate::Done,
+    });
+    let (mut states, mut day) = (Vec::new(), 0);
+    for _ in 0..10 + long::rounds(50) {
+        for _ in 0..rng.u8(1..6) {
+            let topic = ["orders", "small/0", "small/1", "small/2"][rng.usize(..4)];
+            let most = [100, 3000, 30_000][rng.usize(..3)];
+            site.put(topic, rng.usize(1..most));
+        }
+        match rng.u8(..8) {
+            0 if day < 3 => day += 1,
+            1 => {
+                site.stop();
+                site.start();
+            }
+            2 => site.store.deliver(),
+            _ => {}
+        }
+        assert!((0..200).any(|_| writer.round(day * DAY_MS).is_ok()));
+        states.push((last_time(&writer), site.logs()));
+    }
+    site.store.deliver();
+    site.store.recover();
+    for (time, logs) in states {
+        assert_eq!(site.restore(None, Some(time)).unwrap().logs(), logs);
+    }
+}
+
+#[test]
+fn a_round_sends_only_new_bytes_in_one_request_and_a_new_copy_shares_blocks() {
+    let site = Site::new();
+    site.put("orders", 200_000);
+    let mut writer = site.back_up();
+    site.store.state().requests.clear();
+    site.store.state().uploaded_bytes = 0;
+    site.put("orders", 500);
+    writer.round(NOW).unwrap();
+    assert_eq!(site.store.count_requests(""), 1);
+    assert!(site.store.state().uploaded_bytes < 3000);
+    site.back_up();
+    assert!(site.store.state().uploaded_bytes < 20_000);
+    site.assert_restorable();
+}
+
+#[test]
+fn an_idle_directory_gets_a_point_each_minute() {
+    let mut site = Site::new();
+    site.stop();
+    let now = crate::backup::now_ms();
+    let mut writer = Writer::open(&site.data, site.store.clone(), CONSOLE, now).unwrap();
+    writer.round(now).unwrap();
+    writer.round(now).unwrap();
+    assert_eq!(site.store.count_requests("PUT copies"), 1);
+    writer.round(last_time(&writer) + 60_000).unwrap();
+    assert_eq!(site.store.count_requests("PUT copies"), 2);
+}
+
+/// Gives `orders` other records in the same inode, with the same size and the same last 4 KiB. The file `witness` is the only other change.
+fn rewrite_log_with(witness: &str) {
+    let [site, other] = ["one", "two"].map(|value| {
+        let mut site = Site::new();
+        site.ask(&format!("PUT orders {value}"));
+        site.put("orders", 6000);
+        site.stop();
+        site
+    });
+    let mut writer = site.back_up();
+    fs::write(
+        site.first_log("orders"),
+        fs::read(other.first_log("orders")).unwrap(),
+    )
+    .unwrap();
+    let mut restarted = site.snapshot();
+    restarted.start();
+    restarted.stop();
+    let source = if witness == "leader-epochs" {
+        &restarted
+    } else {
+        &other
+    };
+    fs::copy(source.data.join(witness), site.data.join(witness)).unwrap();
+    writer.round(NOW).unwrap();
+    site.assert_restorable();
+}
+
+#[test]
+fn a_log_that_shrank_and_grew_across_a_restart_is_not_taken_for_an_append() {
+    rewrite_log_with("leader-epochs");
+}
+
+#[test]
+fn the_log_of_a_recreated_topic_is_not_taken_for_an_append() {
+    rewrite_log_with("topics/orders");
+}
+
+#[test]
+fn a_file_that_is_truncated_or_replaced_during_the_upload_is_never_stored_in_part() {
+    for is_truncated in [true, false] {
+        let [site, other] = [150_000, 150_001].map(|bytes| {
+            let mut site = Site::new();
+            site.put("orders", bytes);
+            site.stop();
+            site
+        });
+        let before = site.logs();
+        let (log, replacement) = (site.first_log("orders"), other.first_log("orders"));
+        site.store.on_request(move |line| {
+            if line.starts_with("PUT") && replacement.exists() {
+                let old = File::options().write(true).open(&log).unwrap();
+                fs::rename(&replacement, &log).unwrap();
+                if is_truncated {
+                    old.set_len(100_000).unwrap();
+                }
+            }
+            Fate::Done
+        });
+        site.back_up();
+        let expected = if is_truncated { site.logs() } else { before };
+        assert_eq!(site.restore(None, None).unwrap().logs(), expected);
+    }
+}
+
+#[test]
+fn cleanup_is_not_paused_during_a_request() {
+    let site = Site::new();
+    let topics = site.data.join("topics");
+    site.store.on_request(move |_| {
+        // This would wait for ever if the round held the lock.
+        File::open(&topics).unwrap().lock().unwrap();
+        Fate::Done
+    });
+    site.back_up();
+    site.assert_restorable();
+}
+
+#[test]
+fn the_recorded_age_is_that_of_the_last_stored_cut() {
+    let site = Site::new();
+    let location = Location::Path("memory".into());
+    let job = Job {
+        root: &site.data,
+        location: &location,
+        store: site.store.clone(),
+        keep: Some(7),
+        console: CONSOLE,
+    };
+    let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
+    let mut round = || {
+        follower.round();
+        LastBackup::read(&DiskFs, &site.data, Kind::Continuous)
+    };
+    let good = round();
+    assert_eq!(
+        good.good_ms,
+        site.catalog().copies[0]
+            .first
+            .as_ref()
+            .map(|point| point.time_ms)
+    );
+    site.put("orders", 50_000);
+    site.store.fail("PUT copies", Fate::Refused);
+    let behind = round();
+    assert_eq!((behind.good_ms, behind.due_ms), (good.good_ms, good.due_ms));
+    assert!(behind.problem.unwrap().contains("the store is down"));
+    site.store.recover();
+    let caught_up = round();
+    assert!(caught_up.good_ms > good.good_ms && caught_up.problem.is_none());
+    site.assert_restorable();
+}

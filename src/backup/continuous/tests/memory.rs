@@ -1,0 +1,157 @@
+//! An object store in memory, with its own clock and faults.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Mutex, MutexGuard};
+
+use crate::backup::objects::store::{Listing, Object, ObjectStore};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Fate {
+    Done,
+    Refused,
+    /// The request has its effect, but the response is lost.
+    Unconfirmed,
+    /// A PUT fails, and has its effect at [`Memory::deliver`].
+    Delayed,
+}
+
+type Hook = Box<dyn FnMut(&str) -> Fate + Send>;
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) objects: HashMap<String, (Vec<u8>, i64)>,
+    pub(super) seconds: i64,
+    /// Such as `PUT blocks/...`.
+    pub(super) requests: Vec<String>,
+    pub(super) uploaded_bytes: usize,
+    delayed: Vec<(String, Vec<u8>)>,
+    hook: Option<Hook>,
+}
+
+impl State {
+    fn insert(&mut self, key: &str, content: &[u8]) {
+        let earlier = self
+            .objects
+            .insert(key.to_owned(), (content.to_vec(), self.seconds));
+        assert!(
+            earlier.is_none_or(|(earlier, _)| earlier == content || earlier.is_empty()),
+            "{key} has changed"
+        );
+        self.uploaded_bytes += content.len();
+    }
+
+    fn request(&mut self, line: String) -> Fate {
+        let fate = self.hook.as_mut().map_or(Fate::Done, |hook| hook(&line));
+        self.requests.push(line);
+        fate
+    }
+}
+
+fn respond(fate: Fate) -> io::Result<()> {
+    match fate {
+        Fate::Done => Ok(()),
+        _ => Err(io::Error::other("the store is down")),
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Memory(Mutex<State>);
+
+impl Memory {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap()
+    }
+
+    pub(super) fn on_request(&self, hook: impl FnMut(&str) -> Fate + Send + 'static) {
+        self.state().hook = Some(Box::new(hook));
+    }
+
+    /// Gives this fate to the requests that begin with `prefix`, and completes all others.
+    pub(super) fn fail(&self, prefix: &str, fate: Fate) {
+        let prefix = prefix.to_owned();
+        self.on_request(move |line| {
+            if line.starts_with(&prefix) {
+                fate
+            } else {
+                Fate::Done
+            }
+        });
+    }
+
+    pub(super) fn recover(&self) {
+        self.state().hook = None;
+    }
+
+    pub(super) fn deliver(&self) {
+        let mut state = self.state();
+        for (key, content) in std::mem::take(&mut state.delayed) {
+            state.insert(&key, &content);
+        }
+    }
+
+    pub(super) fn pass_days(&self, days: i64) {
+        self.state().seconds += days * 86_400;
+    }
+
+    pub(super) fn remove_all(&self, prefix: &str) {
+        self.state()
+            .objects
+            .retain(|key, _| !key.starts_with(prefix));
+    }
+
+    pub(super) fn count_requests(&self, prefix: &str) -> usize {
+        self.state()
+            .requests
+            .iter()
+            .filter(|line| line.starts_with(prefix))
+            .count()
+    }
+}
+
+impl ObjectStore for Memory {
+    fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {
+        let mut state = self.state();
+        let fate = state.request(format!("PUT {key}"));
+        match fate {
+            Fate::Done | Fate::Unconfirmed => state.insert(key, content),
+            Fate::Delayed => state.delayed.push((key.to_owned(), content.to_vec())),
+            Fate::Refused => {}
+        }
+        respond(fate)
+    }
+
+    fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
+        let mut state = self.state();
+        respond(state.request(format!("GET {key}")))?;
+        Ok(state.objects.get(key).map(|(content, _)| content.clone()))
+    }
+
+    fn delete(&self, key: &str) -> io::Result<()> {
+        let mut state = self.state();
+        let fate = state.request(format!("DELETE {key}"));
+        if fate != Fate::Refused {
+            state.objects.remove(key);
+        }
+        respond(fate)
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Listing> {
+        let mut state = self.state();
+        respond(state.request(format!("LIST {folder}")))?;
+        let mut listing = Listing::default();
+        for (key, &(ref content, stored_at)) in &state.objects {
+            if let Some(name) = key.strip_prefix(&format!("{folder}/")) {
+                match name.split_once('/') {
+                    Some((inner, _)) => listing.folders.push(inner.to_owned()),
+                    None => listing.objects.push(Object {
+                        name: name.to_owned(),
+                        is_empty: content.is_empty(),
+                        stored_at,
+                    }),
+                }
+            }
+        }
+        Ok(listing)
+    }
+}

@@ -1,0 +1,13 @@
+//! A real broker on a real directory, backed up to a store in memory.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+
+mod files;
+mod history;
+mod memory;
+mod pruning;
+mod restoring;
+mod site;

@@ -1,0 +1,194 @@
+//! What is deleted, and what happens if the store deletes something.
+
+use std::fs;
+
+use super::memory::Fate;
+use super::site::{DAY_MS, NOW, Site, copy_name, last_time, upkeep};
+use crate::backup::continuous::blocks::{self, Sha256};
+use crate::backup::continuous::upkeep::Keep;
+use crate::backup::objects::ObjectStore;
+
+#[test]
+fn neither_a_crash_loop_nor_a_clock_jump_expires_a_day() {
+    let site = Site::new();
+    site.back_up();
+    site.store.pass_days(30);
+    site.back_up();
+    let mut writer = site.back_up();
+    for day in [400, -400] {
+        writer.round(day * DAY_MS).unwrap();
+        assert_eq!(upkeep(&mut writer, Keep::Days(2)), "");
+    }
+    assert_eq!(site.copy_numbers(), [1, 2, 3, 4, 5]);
+    site.store.pass_days(1);
+    upkeep(&mut site.back_up(), Keep::Days(2));
+    assert_eq!(site.copy_numbers(), [2, 3, 4, 5, 6]);
+    upkeep(&mut site.back_up(), Keep::Copies(2));
+    assert_eq!(site.copy_numbers(), [6, 7]);
+    site.assert_restorable();
+}
+
+#[test]
+fn nothing_is_pruned_while_a_segment_is_damaged_or_missing() {
+    let mut site = Site::new();
+    site.ask("CREATE old segment.bytes=4096");
+    for _ in 0..3 {
+        site.put("old", 3000);
+    }
+    site.stop();
+    let (good, logs) = (copy_name(&site.back_up()), site.logs());
+    site.store.pass_days(9);
+    let mut log = fs::read(site.first_log("old")).unwrap();
+    log[1000] ^= 1;
+    fs::write(site.first_log("old"), log).unwrap();
+    assert!(upkeep(&mut site.back_up(), Keep::Days(1)).contains("0.log is damaged"));
+    fs::remove_file(site.first_log("old")).unwrap();
+    assert!(upkeep(&mut site.back_up(), Keep::Days(1)).contains("is damaged"));
+    fs::remove_dir_all(site.data.join("old-0")).unwrap();
+    site.start();
+    assert_ne!(upkeep(&mut site.back_up(), Keep::Days(1)), "");
+    assert_eq!(site.restore(Some(&good), None).unwrap().logs(), logs);
+}
+
+#[test]
+fn interrupted_pruning_leaves_usable_copies_and_spares_young_blocks() {
+    let site = Site::new();
+    let mut writer = site.back_up();
+    let (first, time, logs) = (copy_name(&writer), last_time(&writer), site.logs());
+    site.put("gone", 50_000);
+    writer.round(NOW).unwrap();
+    site.ask("DELETE gone");
+    let mut writer = site.back_up();
+    site.put("brief", 60_000);
+    writer.round(NOW).unwrap();
+    let brief = last_time(&writer);
+    site.ask("DELETE brief");
+    writer.round(NOW).unwrap();
+    site.store.pass_days(2);
+    let young = Sha256::of(b"uploaded by another process");
+    site.store.put(&young.block_key(), b"x").unwrap();
+    let mut writer = site.back_up();
+    site.store
+        .fail(&format!("DELETE copies/{first}/0"), Fate::Refused);
+    assert!(upkeep(&mut writer, Keep::Copies(2)).contains("not deleted"));
+    assert_eq!(site.restore(None, Some(time)).unwrap().logs(), logs);
+    site.store.recover();
+    assert_eq!(upkeep(&mut writer, Keep::Copies(2)), "");
+    assert_eq!(site.copy_numbers(), [2, 3]);
+    assert!(site.store.count_requests("DELETE blocks") >= 4);
+    assert!(blocks::list(&*site.store).unwrap().contains(&young));
+    assert!(
+        site.restore(None, Some(brief))
+            .unwrap()
+            .first_log("brief")
+            .exists()
+    );
+}
+
+#[test]
+fn a_block_that_is_reused_during_pruning_stays() {
+    let site = Site::new();
+    let (path, content) = (site.data.join("notes"), "text ".repeat(1000));
+    fs::write(&path, &content).unwrap();
+    site.back_up();
+    fs::remove_file(&path).unwrap();
+    site.store.pass_days(2);
+    let mut writer = site.back_up();
+    let findings = writer.inspection(Some(Keep::Days(1))).unwrap().run();
+    fs::write(&path, &content).unwrap();
+    writer.round(NOW).unwrap();
+    writer.apply(findings.unwrap());
+    while writer.sweep() {}
+    site.assert_restorable();
+}
+
+#[test]
+fn nothing_is_pruned_without_a_listing_or_with_an_unreadable_kept_point() {
+    let site = Site::new();
+    site.back_up();
+    let mut kept = site.back_up();
+    kept.round(NOW).unwrap();
+    site.store.pass_days(2);
+    assert!(site.writer().unwrap().inspection(None).is_none());
+    let mut writer = site.back_up();
+    site.store.fail("LIST copies/000002", Fate::Refused);
+    assert!(
+        writer
+            .inspection(Some(Keep::Copies(2)))
+            .unwrap()
+            .run()
+            .is_err()
+    );
+    site.store.recover();
+    let key = format!("copies/{}/1", copy_name(&kept));
+    site.store.state().objects.get_mut(&key).unwrap().0.pop();
+    assert!(upkeep(&mut writer, Keep::Copies(2)).contains("is damaged"));
+    assert_eq!(site.store.count_requests("DELETE"), 0);
+}
+
+#[test]
+fn objects_that_a_lifecycle_rule_deleted_are_uploaded_again() {
+    let site = Site::new();
+    site.put("orders", 50_000);
+    let mut writer = site.back_up();
+    for prefix in [
+        format!("copies/{}/0", copy_name(&writer)).as_str(),
+        "blocks",
+        "",
+    ] {
+        writer.round(NOW).unwrap();
+        site.store.remove_all(prefix);
+        assert!(upkeep(&mut writer, Keep::Days(7)).contains("have disappeared"));
+        writer.round(NOW).unwrap();
+        assert_eq!(writer.was_emptied, prefix.is_empty());
+        assert_eq!(upkeep(&mut writer, Keep::Days(7)), "");
+        site.assert_restorable();
+    }
+}
+
+#[test]
+fn the_points_of_the_last_day_stay() {
+    let site = Site::new();
+    site.back_up().round(NOW).unwrap();
+    site.store.pass_days(1);
+    upkeep(&mut site.back_up(), Keep::Days(1));
+    assert_eq!(site.copy_numbers(), [1, 2]);
+    site.store.pass_days(1);
+    upkeep(&mut site.back_up(), Keep::Days(1));
+    assert_eq!(site.copy_numbers(), [3]);
+}
+
+#[test]
+fn a_segment_that_vanishes_is_reported_with_the_next_point() {
+    let mut site = Site::new();
+    site.ask("CREATE old segment.bytes=4096");
+    for _ in 0..3 {
+        site.put("old", 3000);
+    }
+    site.stop();
+    let mut writer = site.back_up();
+    let path = site.data.join("old-0/00000000000000000001.log");
+    let content = fs::read(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    writer.round(NOW).unwrap();
+    assert!(writer.problem().unwrap().contains("1.log is missing"));
+    assert_eq!(writer.good_ms(), None);
+    fs::write(&path, content).unwrap();
+    writer.round(NOW).unwrap();
+    assert_eq!(writer.problem(), None);
+}
+
+#[test]
+fn an_emptied_block_is_uploaded_again() {
+    let site = Site::new();
+    site.put("orders", 50_000);
+    site.back_up();
+    for hash in blocks::list(&*site.store).unwrap() {
+        site.store
+            .state()
+            .objects
+            .insert(hash.block_key(), (Vec::new(), 0));
+    }
+    site.back_up();
+    site.assert_restorable();
+}

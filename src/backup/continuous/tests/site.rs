@@ -1,0 +1,193 @@
+//! A machine with a data directory, and perhaps a running broker.
+
+use std::fs;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use tempfile::TempDir;
+
+use super::memory::Memory;
+use crate::backup::Console;
+use crate::backup::continuous::upkeep::Keep;
+use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::{Catalog, Selection, prepare, restore};
+use crate::backup::files::{list, tree};
+use crate::backup::objects::Location;
+use crate::backup::restore::Restore;
+use crate::testing::Broker;
+
+pub(super) const CONSOLE: Console = Console {
+    print: |line| println!("{line}"),
+    warn: |line| println!("{line}"),
+    before_end: |_| Ok(()),
+};
+
+/// The writers' time. No day ends during a test, and each round stores a point.
+pub(super) const NOW: i64 = 0;
+pub(super) const DAY_MS: i64 = 86_400_000;
+
+pub(super) struct Site {
+    broker: Option<Broker>,
+    pub(super) data: PathBuf,
+    pub(super) store: Arc<Memory>,
+    _temp: TempDir,
+}
+
+impl Site {
+    /// A running broker with one record in `orders`, and an empty store.
+    pub(super) fn new() -> Self {
+        let mut site = Self::empty(&Arc::default());
+        site.start();
+        site.ask("PUT orders first");
+        site
+    }
+
+    pub(super) fn empty(store: &Arc<Memory>) -> Self {
+        let temp = tempfile::tempdir().unwrap();
+        Self {
+            broker: None,
+            data: temp.path().join("data"),
+            store: Arc::clone(store),
+            _temp: temp,
+        }
+    }
+
+    pub(super) fn start(&mut self) {
+        let builder = Broker::builder().directory(&self.data);
+        self.broker = Some(builder.start_on("127.0.0.1:0").unwrap());
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.broker.take().unwrap().stop().unwrap();
+    }
+
+    pub(super) fn ask(&self, line: &str) {
+        let mut stream = TcpStream::connect(self.broker.as_ref().unwrap().addr()).unwrap();
+        stream.write_all(format!("{line}\n").as_bytes()).unwrap();
+        let reply = BufReader::new(stream).lines().next().unwrap().unwrap();
+        assert!(reply.starts_with("OK"), "{line:.60}: {reply}");
+    }
+
+    /// Appends a record that hardly compresses.
+    pub(super) fn put(&self, topic: &str, bytes: usize) {
+        let mut rng = fastrand::Rng::with_seed(bytes as u64);
+        let value: String = (0..bytes).map(|_| rng.alphanumeric()).collect();
+        self.ask(&format!("PRODUCE {topic} -1 {bytes}\n{value}"));
+    }
+
+    pub(super) fn first_log(&self, topic: &str) -> PathBuf {
+        self.data
+            .join(format!("{topic}-0/00000000000000000000.log"))
+    }
+
+    /// The name, size and checksum of each log that has records.
+    pub(super) fn logs(&self) -> Vec<String> {
+        let mut logs = Vec::new();
+        for dir in list(&self.data).unwrap().keys() {
+            for (name, found) in tree(&self.data.join(dir)).unwrap_or_default() {
+                if name.extension() == Some("log".as_ref()) && found.len() > 0 {
+                    let crc = crc32fast::hash(&fs::read(self.data.join(dir).join(&name)).unwrap());
+                    logs.push(format!(
+                        "{}/{} {} {crc}",
+                        dir.display(),
+                        name.display(),
+                        found.len()
+                    ));
+                }
+            }
+        }
+        logs.sort();
+        logs
+    }
+
+    /// Another machine with the same files, as `cp` makes it. The broker must be stopped.
+    pub(super) fn snapshot(&self) -> Self {
+        let clone = Self::empty(&self.store);
+        let status = Command::new("cp")
+            .arg("-Rp")
+            .args([&self.data, &clone.data])
+            .status();
+        assert!(status.unwrap().success());
+        clone
+    }
+
+    pub(super) fn writer(&self) -> io::Result<Writer> {
+        Writer::open(&self.data, self.store.clone(), CONSOLE, NOW)
+    }
+
+    /// Starts a backup process, which stores point 0 of a new copy.
+    pub(super) fn back_up(&self) -> Writer {
+        let mut writer = self.writer().unwrap();
+        writer.round(NOW).unwrap();
+        writer
+    }
+
+    pub(super) fn catalog(&self) -> Catalog {
+        Catalog::read(&*self.store).unwrap()
+    }
+
+    pub(super) fn copy_numbers(&self) -> Vec<u64> {
+        self.catalog()
+            .copies
+            .iter()
+            .map(|copy| copy.number)
+            .collect()
+    }
+
+    pub(super) fn restore(&self, copy: Option<&str>, at_ms: Option<i64>) -> io::Result<Self> {
+        let site = Self::empty(&self.store);
+        let target = Restore {
+            dir: &site.data,
+            allow_damage: false,
+            console: CONSOLE,
+        };
+        let result = restore(
+            &*self.store,
+            &self.catalog(),
+            Selection { copy, at_ms },
+            &target,
+        );
+        assert_eq!(site.data.exists(), result.is_ok());
+        result.map(|_| site)
+    }
+
+    #[track_caller]
+    pub(super) fn assert_restorable(&self) {
+        assert!(!self.logs().is_empty());
+        assert_eq!(self.restore(None, None).unwrap().logs(), self.logs());
+    }
+
+    /// What `serve --backup` does first.
+    pub(super) fn prepare(&self) -> io::Result<bool> {
+        prepare(
+            &self.data,
+            &Location::Path("memory".into()),
+            self.store.clone(),
+            CONSOLE,
+        )
+    }
+}
+
+/// Inspects and prunes, and returns the warning, if any.
+pub(super) fn upkeep(writer: &mut Writer, keep: Keep) -> String {
+    writer.apply(writer.inspection(Some(keep)).unwrap().run().unwrap());
+    while writer.sweep() {}
+    writer.problem().unwrap_or_default()
+}
+
+pub(super) fn last_time(writer: &Writer) -> i64 {
+    writer.stored.as_ref().unwrap().time_ms
+}
+
+pub(super) fn copy_name(writer: &Writer) -> String {
+    writer.stored.as_ref().unwrap().copy.clone()
+}
+
+#[track_caller]
+pub(super) fn assert_fails<T>(result: io::Result<T>, words: &str) {
+    let error = result.err().unwrap().to_string();
+    assert!(error.contains(words), "{error}");
+}

@@ -1,0 +1,104 @@
+//! Objects as files, for example on a NAS.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use super::store::{Listing, OBJECT_BYTES_MAX, Object, ObjectStore};
+use crate::backup::files::{at, if_found};
+use crate::backup::space::Reserve;
+use crate::entropy;
+use crate::fs::Fs;
+use crate::fs::disk::DiskFs;
+
+pub(super) struct Directory {
+    /// An absolute path.
+    pub(super) root: PathBuf,
+    pub(super) reserve: Reserve,
+}
+
+impl Directory {
+    /// Creates folders up to the root. A missing parent of the root may be a disk that is not mounted.
+    fn create_parent(&self, path: &Path) -> io::Result<()> {
+        let is_needed = |dir: &&Path| dir.starts_with(&self.root) && !dir.is_dir();
+        let Some(dir) = path.parent().filter(is_needed) else {
+            return Ok(());
+        };
+        self.create_parent(dir)?;
+        match DirBuilder::new().mode(0o700).create(dir) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+            _ => DiskFs.sync_dir(&dir.join("..")),
+        }
+    }
+
+    fn write(&self, temporary: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
+        self.create_parent(temporary)?;
+        self.create_parent(path)?;
+        self.reserve.check_fit(content.len() as u64, &self.root)?;
+        let mut file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(temporary)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(temporary, path)?;
+        DiskFs.sync_dir(path.parent().unwrap_or(&self.root))
+    }
+}
+
+impl ObjectStore for Directory {
+    fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {
+        let mut random = [0; 16];
+        entropy::fill(&mut random)?;
+        // It is named like a block, so that pruning removes what a killed process leaves.
+        let temporary = format!("blocks/{:064x}", u128::from_be_bytes(random));
+        let (temporary, path) = (self.root.join(temporary), self.root.join(key));
+        let result = self.write(&temporary, &path, content);
+        if result.is_err() {
+            let _ = fs::remove_file(&temporary);
+        }
+        result.map_err(at(&path))
+    }
+
+    fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
+        let path = self.root.join(key);
+        let mut content = Vec::new();
+        let read = |file: File| file.take(OBJECT_BYTES_MAX).read_to_end(&mut content);
+        let found = if_found(File::open(&path).and_then(read)).map_err(at(&path))?;
+        Ok(found.map(|_| content))
+    }
+
+    fn delete(&self, key: &str) -> io::Result<()> {
+        let path = self.root.join(key);
+        if_found(fs::remove_file(&path)).map_err(at(&path))?;
+        if let Some(folder) = path.parent() {
+            // Removes it only if it is empty.
+            let _ = fs::remove_dir(folder);
+        }
+        Ok(())
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Listing> {
+        let parent = self.root.parent().unwrap_or(&self.root);
+        parent.metadata().map_err(at(parent))?;
+        let path = self.root.join(folder);
+        let entries = if_found(fs::read_dir(&path)).map_err(at(&path))?;
+        let mut listing = Listing::default();
+        for entry in entries.into_iter().flatten() {
+            let entry = entry.map_err(at(&path))?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            match if_found(entry.path().metadata()).map_err(at(&path))? {
+                Some(found) if found.is_dir() => listing.folders.push(name),
+                Some(found) => listing.objects.push(Object {
+                    name,
+                    is_empty: found.len() == 0,
+                    stored_at: found.mtime(),
+                }),
+                None => {}
+            }
+        }
+        Ok(listing)
+    }
+}

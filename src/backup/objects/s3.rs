@@ -1,0 +1,240 @@
+//! Amazon S3 and compatible stores. Only PUT, GET, DELETE and listings are used, none of them conditional.
+
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
+use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use url::Url;
+
+use super::credentials::Provider;
+use super::http::{Access, Client, Peer, Response, Variables, one_line, origin, parse_time};
+use super::store::{Listing, Object, ObjectStore};
+
+const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
+const RETRIES_MAX: u32 = 5;
+/// Only the first retry may begin later, so that a store that hangs is reported before the backup is overdue.
+const RETRY_PERIOD: Duration = Duration::from_secs(45);
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+
+pub(super) struct S3 {
+    bucket: Bucket,
+    prefix: String,
+    provider: Provider,
+    client: Client,
+    /// The wait before the first retry. Each later one is twice as long.
+    pub(super) backoff: Duration,
+}
+
+impl S3 {
+    pub(super) fn new(
+        name: &str,
+        prefix: &str,
+        variables: &Variables,
+        access: Access,
+    ) -> io::Result<Self> {
+        let custom = variables.url(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])?;
+        // Amazon's certificates do not cover a bucket with a dot.
+        let is_label = name
+            .chars()
+            .all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+        let style = match variables.get("AWS_S3_ADDRESSING_STYLE") {
+            None | Some("auto") if custom.is_none() && is_label => UrlStyle::VirtualHost,
+            None | Some("auto" | "path") => UrlStyle::Path,
+            Some("virtual") => UrlStyle::VirtualHost,
+            Some(other) => {
+                return Err(io::Error::other(format!(
+                    "AWS_S3_ADDRESSING_STYLE is {other:?}; expected auto, path or virtual"
+                )));
+            }
+        };
+        let endpoint = custom.map_or_else(|| variables.amazon_url("s3"), Ok)?;
+        let bucket = Bucket::new(endpoint, style, name.to_owned(), variables.region().to_owned())
+            .map_err(|error| io::Error::other(format!(
+                "the bucket {name} cannot be part of the host name: {error}; set AWS_S3_ADDRESSING_STYLE=path"
+            )))?;
+        Ok(Self {
+            provider: Provider::new(variables, access)?,
+            client: Client::new(bucket.base_url(), variables, Peer::Remote(access))?,
+            bucket,
+            prefix: prefix.to_owned(),
+            backoff: FIRST_BACKOFF,
+        })
+    }
+
+    /// Repeats a request while its failure may be temporary.
+    fn send(
+        &self,
+        method: &str,
+        sign: &dyn Fn(&Credentials) -> Url,
+        headers: &[(&str, &str)],
+        body: Option<&[u8]>,
+    ) -> io::Result<Response> {
+        let attempt = || {
+            let url = sign(&self.provider.credentials()?);
+            self.client.send(method, &url, headers, body)
+        };
+        let started = Instant::now();
+        for retry in 0..RETRIES_MAX {
+            match attempt() {
+                Ok(response) if !self.should_retry(&response) => return Ok(response),
+                result if retry > 0 && started.elapsed() > RETRY_PERIOD => return result,
+                _ => thread::sleep(self.backoff * (1 << retry)),
+            }
+        }
+        attempt()
+    }
+
+    fn should_retry(&self, response: &Response) -> bool {
+        match response.status {
+            408 | 429 | 500.. => true,
+            400.. => match response.element("Code").unwrap_or_default() {
+                "BadDigest" | "IncompleteBody" | "OperationAborted" | "RequestTimeout" => true,
+                "ExpiredToken" | "InvalidToken" => self.provider.discard(),
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+
+    /// The body of a successful response. `action` is the name of the permission that the request needs.
+    fn accept(&self, action: &str, key: &str, response: Response) -> io::Result<Vec<u8>> {
+        if response.is_success() {
+            return Ok(response.body);
+        }
+        let region = response.region.as_deref().or(response.element("Region"));
+        let advice = match region.filter(|region| *region != self.bucket.region()) {
+            Some(region) => format!("set AWS_REGION={}", one_line(region)),
+            None => advice(&response).to_owned(),
+        };
+        Err(io::Error::other(format!(
+            "{} refused s3:{action} for s3://{}/{key} with {}; {advice}",
+            origin(self.bucket.base_url()),
+            self.bucket.name(),
+            response.reason()
+        )))
+    }
+
+    fn list_page(&self, prefix: &str, token: Option<&str>) -> io::Result<ListObjectsV2Response> {
+        let sign = |credentials: &Credentials| {
+            let mut action = self.bucket.list_objects_v2(Some(credentials));
+            action.with_prefix(prefix);
+            action.with_delimiter("/");
+            if let Some(token) = token {
+                action.with_continuation_token(token);
+            }
+            action.sign(SIGNATURE_LIFETIME)
+        };
+        let body = self.accept("ListBucket", prefix, self.send("GET", &sign, &[], None)?)?;
+        // The parser requires Amazon's namespace. Google has its own, and some stores have none.
+        let text = String::from_utf8_lossy(&body);
+        let (_, content) = text
+            .split_once("<ListBucketResult")
+            .and_then(|(_, rest)| rest.split_once('>'))
+            .filter(|(_, content)| content.contains("</ListBucketResult>"))
+            .ok_or_else(|| self.invalid_listing())?;
+        let text = format!(
+            r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{content}"#
+        );
+        ListObjectsV2::parse_response(&text).map_err(|_| self.invalid_listing())
+    }
+
+    fn invalid_listing(&self) -> io::Error {
+        io::Error::other(format!(
+            "{} sent an invalid listing; check that AWS_ENDPOINT_URL is the store's S3 API, without the bucket's name",
+            origin(self.bucket.base_url())
+        ))
+    }
+}
+
+fn advice(response: &Response) -> &'static str {
+    match (
+        response.status,
+        response.element("Code").unwrap_or_default(),
+    ) {
+        (_, "NoSuchBucket") => "create the bucket, or correct its name",
+        (_, "InvalidAccessKeyId") => "check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL",
+        (_, "SignatureDoesNotMatch") => "check AWS_SECRET_ACCESS_KEY and AWS_REGION",
+        (_, "ExpiredToken" | "InvalidToken") => "renew AWS_SESSION_TOKEN",
+        (_, "InvalidObjectState") => "move the objects out of the archive storage class",
+        (401 | 403, _) => "check the key's permissions, and this machine's clock",
+        (413, _) => "let the store and any proxy before it accept requests of 16 MiB",
+        (408 | 429 | 500.., _) => "check the state of the store",
+        _ => "check AWS_ENDPOINT_URL and AWS_REGION",
+    }
+}
+
+fn is_missing(response: &Response) -> bool {
+    response.status == 404 && response.element("Code") == Some("NoSuchKey")
+}
+
+impl ObjectStore for S3 {
+    fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {
+        let key = format!("{}{key}", self.prefix);
+        // Unlike the newer checksum headers, every store checks this one.
+        let digest = STANDARD.encode(md5::compute(content).0);
+        let sign = |credentials: &Credentials| {
+            let mut action = self.bucket.put_object(Some(credentials), &key);
+            action.headers_mut().insert("content-md5", digest.as_str());
+            action.sign(SIGNATURE_LIFETIME)
+        };
+        let response = self.send("PUT", &sign, &[("content-md5", &digest)], Some(content))?;
+        self.accept("PutObject", &key, response).map(drop)
+    }
+
+    fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
+        let key = format!("{}{key}", self.prefix);
+        let sign = |credentials: &Credentials| {
+            self.bucket
+                .get_object(Some(credentials), &key)
+                .sign(SIGNATURE_LIFETIME)
+        };
+        match self.send("GET", &sign, &[], None)? {
+            response if is_missing(&response) => Ok(None),
+            response => self.accept("GetObject", &key, response).map(Some),
+        }
+    }
+
+    fn delete(&self, key: &str) -> io::Result<()> {
+        let key = format!("{}{key}", self.prefix);
+        let sign = |credentials: &Credentials| {
+            self.bucket
+                .delete_object(Some(credentials), &key)
+                .sign(SIGNATURE_LIFETIME)
+        };
+        match self.send("DELETE", &sign, &[], None)? {
+            response if is_missing(&response) => Ok(()),
+            response => self.accept("DeleteObject", &key, response).map(drop),
+        }
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Listing> {
+        let prefix = format!("{}{folder}/", self.prefix);
+        let name = |key: &str| match key.strip_prefix(&prefix) {
+            Some(name) => Ok(name.trim_end_matches('/').to_owned()),
+            None => Err(self.invalid_listing()),
+        };
+        let (mut listing, mut token) = (Listing::default(), None);
+        loop {
+            let page = self.list_page(&prefix, token.as_deref())?;
+            for object in page.contents {
+                let time = object.last_modified.as_deref().and_then(parse_time);
+                listing.objects.push(Object {
+                    name: name(&object.key)?,
+                    is_empty: object.size == Some(0),
+                    stored_at: time.ok_or_else(|| self.invalid_listing())?,
+                });
+            }
+            for folder in page.common_prefixes {
+                listing.folders.push(name(&folder.prefix)?);
+            }
+            match page.next_continuation_token {
+                None => return Ok(listing),
+                next if next == token => return Err(self.invalid_listing()),
+                next => token = next,
+            }
+        }
+    }
+}

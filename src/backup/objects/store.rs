@@ -1,0 +1,37 @@
+//! What a backup needs from an object store.
+
+use std::io;
+
+/// No larger object is read.
+pub(super) const OBJECT_BYTES_MAX: u64 = 256 << 20;
+
+/// Keys are paths below the backup's prefix. An object appears whole or not at all.
+pub(crate) trait ObjectStore: Send + Sync {
+    /// Returns when the object is durable. After an error, it may still appear.
+    fn put(&self, key: &str, content: &[u8]) -> io::Result<()>;
+
+    /// `None` only if the store confirms that there is no such object.
+    fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
+
+    /// Also succeeds if the object is missing.
+    fn delete(&self, key: &str) -> io::Result<()>;
+
+    /// Everything directly in `folder`, in any order. An incomplete listing is an error.
+    fn list(&self, folder: &str) -> io::Result<Listing>;
+}
+
+/// Names are relative to the listed folder.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) objects: Vec<Object>,
+    /// Some stores also list empty ones.
+    pub(crate) folders: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Object {
+    pub(crate) name: String,
+    pub(crate) is_empty: bool,
+    /// Seconds since 1970, by the store's clock.
+    pub(crate) stored_at: i64,
+}

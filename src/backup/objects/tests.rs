@@ -1,0 +1,280 @@
+//! The S3 client and the roles, against scripted servers on loopback.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
+use std::{fs, thread};
+
+use super::http::Variables;
+use super::s3::S3;
+use super::{Access, Location, ObjectStore};
+
+const KEYS: [(&str, &str); 2] = [
+    ("AWS_ACCESS_KEY_ID", "dummy"),
+    ("AWS_SECRET_ACCESS_KEY", "dummy-secret\n"),
+];
+
+struct Mock {
+    url: String,
+    requests: Receiver<String>,
+}
+
+impl Mock {
+    /// Sends these statuses and bodies in turn. Status 0 closes the connection instead.
+    fn start(responses: &[(u16, &str)]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let responses: Vec<_> = responses
+            .iter()
+            .map(|&(status, body)| (status, body.to_owned()))
+            .collect();
+        let (sender, requests) = mpsc::channel();
+        thread::spawn(move || {
+            for (status, body) in responses {
+                let (mut stream, _) = listener.accept().unwrap();
+                let (mut reader, mut request) = (BufReader::new(&stream), String::new());
+                while reader.read_line(&mut request).unwrap() > 2 {}
+                let length = request
+                    .lines()
+                    .find_map(|line| line.strip_prefix("content-length: "));
+                let length = length.map_or(0, |length| length.parse().unwrap());
+                reader.take(length).read_to_string(&mut request).unwrap();
+                let _ = sender.send(request);
+                if status > 0 {
+                    let headers = format!(
+                        "connection: close\r\nlocation: /moved\r\ncontent-length: {}",
+                        body.len()
+                    );
+                    let response = format!("HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}");
+                    stream.write_all(response.as_bytes()).unwrap();
+                }
+            }
+        });
+        Self { url, requests }
+    }
+
+    /// Every service is this mock.
+    fn store(&self, variables: &[(&str, &str)], access: Access) -> io::Result<S3> {
+        let endpoints = ["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT"]
+            .map(|name| (name, self.url.as_str()));
+        let all = variables.iter().chain(&endpoints);
+        let variables = Variables(
+            all.map(|&(name, value)| (name.into(), value.into()))
+                .collect(),
+        );
+        let mut store = S3::new("bucket", "shop/", &variables, access)?;
+        store.backoff = Duration::ZERO;
+        Ok(store)
+    }
+
+    fn with_keys(&self) -> S3 {
+        self.store(&KEYS, Access::default()).unwrap()
+    }
+
+    fn requests(&self) -> Vec<String> {
+        self.requests.try_iter().collect()
+    }
+}
+
+fn session(key: &str, year: u32) -> String {
+    format!(
+        r#"{{"AccessKeyId":"{key}","SecretAccessKey":"s","Token":"t","Expiration":"{year}-01-01T00:00:00Z"}}"#
+    )
+}
+
+#[test]
+fn an_upload_carries_its_md5_and_is_repeated_if_it_arrives_corrupted() {
+    let mock = Mock::start(&[
+        (400, "<Code>BadDigest</Code>"),
+        (503, ""),
+        (0, ""),
+        (200, ""),
+    ]);
+    mock.with_keys().put("blocks/a", b"hello").unwrap();
+    let requests = mock.requests();
+    assert_eq!(requests.len(), 4);
+    for request in requests {
+        assert!(
+            request.starts_with("PUT /bucket/shop/blocks/a?"),
+            "{request}"
+        );
+        assert!(
+            request.contains("content-md5: XUFAKrxLKna5cZ2REBfFkg==") && request.ends_with("hello")
+        );
+    }
+}
+
+#[test]
+fn an_error_names_the_fix_and_no_signature_and_a_redirect_is_not_followed() {
+    for (status, body, attempts, words) in [
+        (404, "<Code>NoSuchBucket</Code>", 1, "create the bucket"),
+        (413, "<html>", 1, "accept requests of"),
+        (404, "<html>", 1, "check AWS_ENDPOINT_URL"),
+        (403, "<Code>AccessDenied</Code>", 1, "s3:GetObject"),
+        (307, "<Region>eu-west-1</Region>", 1, "AWS_REGION=eu-west-1"),
+        (0, "", 6, "cannot reach http://127.0.0.1:"),
+    ] {
+        let mock = Mock::start(&[(status, body); 7]);
+        let error = mock.with_keys().get("a").unwrap_err().to_string();
+        assert!(error.contains(words) && !error.contains("X-Amz"), "{error}");
+        assert_eq!(mock.requests().len(), attempts);
+    }
+    let mock = Mock::start(&[(404, "<Code>NoSuchKey</Code>")]);
+    assert_eq!(mock.with_keys().get("a").unwrap(), None);
+}
+
+#[test]
+fn a_listing_has_all_pages_or_fails() {
+    let page = |rest: &str| {
+        let object =
+            "<Key>shop/blocks/a</Key><LastModified>1970-01-01T00:01:00.000Z</LastModified>";
+        format!("<ListBucketResult><Contents>{object}</Contents>{rest}</ListBucketResult>")
+    };
+    let first =
+        page("<IsTruncated>true</IsTruncated><NextContinuationToken>next</NextContinuationToken>");
+    let last = page("<CommonPrefixes><Prefix>shop/blocks/b/</Prefix></CommonPrefixes>");
+    let mock = Mock::start(&[(200, first.as_str()), (200, last.as_str())]);
+    let listing = mock.with_keys().list("blocks").unwrap();
+    assert_eq!(
+        (
+            listing.objects[1].name.as_str(),
+            listing.objects[1].stored_at
+        ),
+        ("a", 60)
+    );
+    assert_eq!(listing.folders, ["b"]);
+    assert!(mock.requests()[1].contains("continuation-token=next"));
+    for bad in [
+        "",
+        "<html></html>",
+        "<ListBucketResult>",
+        first.as_str(),
+        page("<IsTruncated>true</IsTruncated>").as_str(),
+    ] {
+        let mock = Mock::start(&[(200, first.as_str()), (200, bad)]);
+        let error = mock.with_keys().list("blocks").unwrap_err();
+        assert!(error.to_string().contains("invalid listing"), "{bad}");
+    }
+}
+
+#[test]
+fn a_container_role_is_renewed_when_it_expires_or_is_refused() {
+    let role = Mock::start(&[
+        (200, session("old", 2000).as_str()),
+        (200, session("new", 2999).as_str()),
+        (200, session("third", 2999).as_str()),
+    ]);
+    let mock = Mock::start(&[
+        (200, ""),
+        (200, ""),
+        (400, "<Code>ExpiredToken</Code>"),
+        (200, ""),
+    ]);
+    let url = format!("{}/role?id=1", role.url);
+    let variables = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "pod"),
+    ];
+    let store = mock.store(&variables, Access::default()).unwrap();
+    for _ in 0..3 {
+        store.delete("a").unwrap();
+    }
+    for (request, key) in mock.requests().iter().zip(["old", "new", "new", "third"]) {
+        assert!(
+            request.contains(&format!("Credential={key}")) && request.contains("Security-Token=t")
+        );
+    }
+    let request = &role.requests()[2];
+    assert!(request.starts_with("GET /role?id=1 ") && request.contains("authorization: pod"));
+}
+
+#[test]
+fn a_web_identity_is_exchanged_for_keys() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "a.b+c\n").unwrap();
+    let keys = "<AccessKeyId>web</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
+        <SessionToken>t</SessionToken><Expiration>2999-01-01T00:00:00Z</Expiration>";
+    let mock = Mock::start(&[(200, keys), (200, "")]);
+    let variables = [
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", file.path().to_str().unwrap()),
+        ("AWS_ROLE_ARN", "arn"),
+    ];
+    mock.store(&variables, Access::default())
+        .unwrap()
+        .get("a")
+        .unwrap();
+    let requests = mock.requests();
+    assert!(
+        requests[0].ends_with("RoleArn=arn&RoleSessionName=mini-broker&WebIdentityToken=a.b%2Bc")
+    );
+    assert!(requests[1].contains("Credential=web"));
+}
+
+#[test]
+fn the_metadata_service_is_asked_only_with_the_flag() {
+    let mock = Mock::start(&[
+        (200, "ticket"),
+        (200, "shop"),
+        (200, session("vm", 2999).as_str()),
+        (200, ""),
+    ]);
+    let error = mock.store(&[], Access::default()).err().unwrap();
+    assert!(error.to_string().contains("--instance-role") && mock.requests().is_empty());
+    let access = Access {
+        instance_role: true,
+        ..Access::default()
+    };
+    mock.store(&[], access).unwrap().get("a").unwrap();
+    let requests = mock.requests();
+    assert!(requests[0].starts_with("PUT /latest/api/token "));
+    assert!(
+        requests[2].contains("/security-credentials/shop ")
+            && requests[2].contains("token: ticket")
+    );
+    assert!(requests[3].contains("Credential=vm"));
+}
+
+#[test]
+fn plain_http_needs_a_loopback_address_or_the_flag() {
+    let mock = Mock::start(&[(200, "")]);
+    // This is still the mock, in a spelling that does not count as loopback. No request is sent.
+    let url = mock.url.replace("127.0.0.1", "[::ffff:127.0.0.1]");
+    let variables = [KEYS[0], KEYS[1], ("AWS_ENDPOINT_URL_S3", url.as_str())];
+    let error = mock.store(&variables, Access::default()).err().unwrap();
+    assert!(error.to_string().contains("--allow-http"));
+    assert!(
+        mock.store(
+            &variables,
+            Access {
+                allow_http: true,
+                ..Access::default()
+            }
+        )
+        .is_ok()
+    );
+}
+
+#[test]
+fn a_location_is_normalized_and_takes_no_keys() {
+    let parse = |text: &str| Location::parse(Path::new(text));
+    assert_eq!(parse("s3://b//x/y/").unwrap().to_string(), "s3://b/x/y");
+    assert_eq!(parse("s3://b").unwrap(), parse("s3://b/").unwrap());
+    for text in [
+        "s3://",
+        "s3:/b",
+        "s3:b/x",
+        "s3://b/../x",
+        "gs://b",
+        "s3://key:hunter2@b",
+        "s3://b/x?key=hunter2",
+    ] {
+        assert!(!parse(text).unwrap_err().to_string().contains("hunter2"));
+    }
+}

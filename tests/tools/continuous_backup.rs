@@ -1,0 +1,108 @@
+//! `serve --backup`, `backup --follow` and `restore`, with objects in a directory.
+
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use crate::harness::{BINARY, Server};
+use crate::setup::{Dir, str, tool};
+
+fn wait_for_log(server: &Server, words: &str) {
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while !server.log().contains(words) {
+        assert!(Instant::now() < deadline, "{words}: {}", server.log());
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn values(server: &Server) -> Vec<String> {
+    server.client().list("READ orders 0 as=value").1
+}
+
+#[test]
+fn a_lost_directory_comes_back_with_the_same_flag_and_at_an_earlier_time() {
+    let (dir, store, earlier) = (Dir::new(), Dir::new(), Dir::new());
+    let url = str(&store.data);
+    let server = Server::start(&dir.data, &["--backup", url]);
+    wait_for_log(&server, "stored the copy 000001");
+    assert!(server.log().contains("found no backup") && server.log().contains("password hashes"));
+    let (code, _, err) = tool(&["backup", str(&dir.data), url]);
+    assert!(code == 1 && err.contains("already backing up"), "{err}");
+    server.client().ask("PUT orders first");
+    assert!(server.stop().success());
+    let (_, list, _) = tool(&["restore", url, "--list"]);
+    let time = list.lines().last().unwrap().split('\t').nth(2).unwrap();
+
+    fs::remove_dir_all(&dir.data).unwrap();
+    let mut command = Command::new(BINARY);
+    command.env("MINI_BROKER_BACKUP", url);
+    let server = Server::start_command(command, &dir.data);
+    assert_eq!(values(&server), ["first"]);
+    server.client().ask("DELETE orders");
+    assert!(server.stop().success());
+
+    let (code, _, err) = tool(&["restore", url, str(&earlier.data), "--at", time]);
+    assert_eq!(code, 0, "{err}");
+    assert_eq!(values(&Server::start(&earlier.data, &[])), ["first"]);
+}
+
+#[test]
+fn the_broker_serves_while_its_backup_fails_and_restarts_it() {
+    let (dir, mount) = (Dir::filled(), Dir::new());
+    let server = Server::start(&dir.data, &["--backup", str(&mount.data.join("shop"))]);
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while !tool(&["status", "-b", &server.address.to_string()])
+        .1
+        .contains("shop failed")
+    {
+        assert!(Instant::now() < deadline, "{}", server.log());
+    }
+    fs::create_dir(&mount.data).unwrap();
+    wait_for_log(&server, "stored the copy");
+    assert!(
+        !server
+            .client()
+            .list("WARNINGS")
+            .1
+            .concat()
+            .contains("shop failed")
+    );
+    assert!(server.stop().success());
+}
+
+#[test]
+fn a_temporary_broker_ignores_the_variable_and_refuses_the_flag() {
+    let store = Dir::new();
+    let mut command = Command::new(BINARY);
+    command
+        .args(["run", "--", "true"])
+        .env("MINI_BROKER_BACKUP", &store.data);
+    assert!(command.status().unwrap().success() && !store.data.exists());
+    let (code, _, err) = tool(&["run", "--backup", str(&store.data), "--", "true"]);
+    assert!(
+        code == 2 && err.contains("--backup cannot be used"),
+        "{err}"
+    );
+}
+
+#[test]
+fn objects_of_format_1_restore() {
+    let dir = Dir::new();
+    let (code, _, err) = tool(&["restore", "tests/data/backup-objects-1", str(&dir.data)]);
+    assert_eq!(code, 0, "{err}");
+    let server = Server::start(&dir.data, &[]);
+    assert_eq!(values(&server), ["first", "second"]);
+    assert_eq!(server.client().list("OFFSETS large").1, ["0\t0\t9"]);
+    assert!(!dir.data.join("deleted-0").exists());
+}
+
+#[test]
+fn a_store_that_has_lost_its_copies_raises_a_warning() {
+    let (dir, store) = (Dir::new(), Dir::new());
+    for words in ["stored the copy", "earlier copies are gone"] {
+        let server = Server::start(&dir.data, &["--backup", str(&store.data)]);
+        wait_for_log(&server, words);
+        assert!(server.stop().success());
+        fs::remove_dir_all(&store.data).unwrap();
+    }
+}
