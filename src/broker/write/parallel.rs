@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::api::PartitionKey;
 use crate::broker::store::Store;
-use crate::clock::Clock;
+use crate::clock::{Clock, stopwatch};
 use crate::fs::Fs;
 use crate::fs::task::Task;
 use crate::storage::{Log, SyncTarget};
@@ -76,12 +76,14 @@ impl<F: Fs> Store<F> {
 
     /// Waits for the thread, and passes its results to the logs.
     pub(super) fn finish_syncs(&mut self, syncs: Syncs, clock: &dyn Clock) {
+        let paused = clock.absence().paused;
         let results = syncs.task.wait();
+        let took = stopwatch(clock).saturating_sub(syncs.started + paused);
         let now = clock.mono();
         for ((key, target), result) in syncs.targets.into_iter().zip(results) {
             let synced = self.sync_log(key, now, |log| log.finish_deferred_sync(target, result));
             if synced.is_ok() {
-                self.stats.note_sync(now.saturating_sub(syncs.started));
+                self.stats.note_sync(took);
             }
         }
     }
