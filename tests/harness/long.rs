@@ -12,8 +12,8 @@ pub(crate) fn seed() -> u64 {
     seed
 }
 
-/// Whether random tests and sweeps run whole: `LONG=1`, as `.ci/run` has it. Otherwise each does a part that takes a second or two.
-fn is_long() -> bool {
+/// Whether random tests and sweeps run whole: `LONG=1`, as `.ci/run --long` has it. Otherwise each does a part that takes a second or two.
+pub(crate) fn is_long() -> bool {
     std::env::var_os("LONG").is_some()
 }
 

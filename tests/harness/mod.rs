@@ -31,7 +31,7 @@ use mini_broker::protocol::line;
 use mini_broker::storage::FsyncPolicy;
 
 #[allow(unused_imports, reason = "not every test program has random tests")]
-pub(crate) use long::{rounds, seed};
+pub(crate) use long::{is_long, rounds, seed};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_mini-broker");

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::sync::mpsc;
 
-use crate::harness::{Client, Server, seed};
+use crate::harness::{Client, Server, is_long, seed};
 use fastrand::Rng;
 
-/// Kills of each policy of syncing, unless `KILLS` says otherwise.
+/// Kills of each policy of syncing in a long run, unless `KILLS` says otherwise.
 const KILLS: usize = 5;
 
 /// Configs of the broker that keep compaction and retention at work.
@@ -43,7 +43,8 @@ struct Model {
 #[test]
 fn a_broker_killed_while_it_cleans_and_deletes_keeps_what_it_promised() {
     let mut random = Rng::with_seed(seed());
-    let kills = std::env::var("KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
+    let default = if is_long() { KILLS } else { 2 };
+    let kills = std::env::var("KILLS").map_or(default, |kills| kills.parse().unwrap());
     for fsync in ["always", "never"] {
         let dir = tempfile::tempdir().unwrap();
         let mut models: [Model; 3] = Default::default();

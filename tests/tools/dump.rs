@@ -17,7 +17,7 @@ use mini_broker::fs::mem::MemFs;
 use mini_broker::fs::{File, Fs, OpenMode, ReadAt};
 use mini_broker::record::Record;
 
-use crate::harness::Server;
+use crate::harness::{Server, is_long, rounds, seed};
 use crate::setup::{Dir, RECORDS, START_MS, edit, fill, str, tool};
 
 #[test]
@@ -233,13 +233,15 @@ fn one_damaged_byte_anywhere_in_a_log_or_an_index_is_found() {
     );
     let dir = root.join("orders-0");
     let mut damaged = 0;
+    let step: u8 = if is_long() { 1 } else { 7 };
+    let first = seed() % u64::from(step);
     for entry in fs.read_dir(&dir).unwrap() {
         let name = entry.name.to_str().unwrap();
         let Some((_, suffix)) = name.split_once('.') else {
             continue;
         };
         let file = fs.open(&dir.join(name), OpenMode::Write).unwrap();
-        for position in 0..entry.len {
+        for position in (first..entry.len).step_by(step.into()) {
             let mut byte = [0];
             assert_eq!(file.read_at(&mut byte, position).unwrap(), 1);
             for bit in [0x01, 0x80] {
@@ -257,7 +259,7 @@ fn one_damaged_byte_anywhere_in_a_log_or_an_index_is_found() {
             file.write_all_at(&byte, position).unwrap();
         }
     }
-    assert!(damaged > 2 * 70 * RECORDS, "{damaged}");
+    assert!(damaged * i64::from(step) > 2 * 70 * RECORDS, "{damaged}");
 }
 
 #[test]
@@ -375,15 +377,12 @@ fn verify_and_dump_work_beside_a_broker_that_writes() {
     ];
     let server = Server::start(&dir.data, &args);
     let address = server.address;
-    let (stop, stopped) = std::sync::mpsc::channel::<()>();
+    // Each command gets a limited burst of writes. Otherwise a slow check lets the log grow, which makes the next check slower still.
+    let (start_burst, bursts) = std::sync::mpsc::sync_channel::<()>(1);
     let writer = std::thread::spawn(move || {
         let mut stream = std::net::TcpStream::connect(address).unwrap();
         let mut reader = std::io::BufReader::new(stream.try_clone().unwrap());
-        let mut number = 0;
-        while matches!(
-            stopped.try_recv(),
-            Err(std::sync::mpsc::TryRecvError::Empty)
-        ) {
+        for (number, _) in bursts.iter().flat_map(|()| 0..rounds(500)).enumerate() {
             let lines = format!("PUT orders/0:k{number} {}\n", "v".repeat(number % 400)).repeat(50);
             stream.write_all(lines.as_bytes()).unwrap();
             for _ in 0..50 {
@@ -391,11 +390,11 @@ fn verify_and_dump_work_beside_a_broker_that_writes() {
                 std::io::BufRead::read_line(&mut reader, &mut line).unwrap();
                 assert!(line.starts_with("OK "), "{line}");
             }
-            number += 1;
         }
     });
     server.client().ask("CREATE others");
     for _ in 0..10 {
+        let _ = start_burst.try_send(());
         let (code, out, err) = tool(&["verify", str(&dir.data)]);
         assert_eq!(code, 0, "{out}{err}");
         let mut logs: Vec<PathBuf> = fs::read_dir(dir.data.join("orders-0"))
@@ -408,6 +407,7 @@ fn verify_and_dump_work_beside_a_broker_that_writes() {
             .filter(|path| path.extension().is_some())
             .take(3)
         {
+            let _ = start_burst.try_send(());
             let (code, out, err) = tool(&["dump", "--verify", "--json", str(file)]);
             assert_eq!(
                 code,
@@ -418,7 +418,7 @@ fn verify_and_dump_work_beside_a_broker_that_writes() {
             );
         }
     }
-    drop(stop);
+    drop(start_burst);
     writer.join().unwrap();
     assert!(server.stop().success());
     assert_eq!(tool(&["verify", str(&dir.data)]).0, 0);
