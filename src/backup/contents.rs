@@ -55,7 +55,9 @@ pub(crate) fn differences(copy: &Path, warn: fn(&str)) -> io::Result<Vec<Finding
     let mut unlisted: HashMap<_, _> = files.iter().map(|(path, bytes)| (path, *bytes)).collect();
     let mut findings = Vec::new();
     let was_locked = copy.join(LOCK).exists();
-    let may_differ = |path: &str| path == LOCK || was_locked && controls_access(path);
+    let may_differ = |path: &str| {
+        path == LOCK || was_locked && controls_access(path) && copy.join(path).exists()
+    };
     for file in listed.iter().filter(|file| !may_differ(&file.path)) {
         let fault = file.fault(copy, unlisted.remove(&file.path));
         findings.extend(fault.map(|fault| finding(&file.path, &fault)));

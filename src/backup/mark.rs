@@ -1,4 +1,4 @@
-//! The content of the file that marks a copy. The broker only checks whether the file exists.
+//! The content of the file that marks a copy.
 
 use std::fs;
 use std::io;

@@ -13,7 +13,7 @@ use crate::api::counted;
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::lineage::Lineage;
-use crate::storage::data_dir::{PROPERTIES, TOPICS};
+use crate::storage::data_dir::{Found, PROPERTIES, TOPICS};
 
 /// The copies of one data directory, in a directory that may hold anything else too.
 pub(super) struct Series<'a> {
@@ -49,10 +49,10 @@ impl<'a> Series<'a> {
         // A clone at another path has the same ancestors, and a wiped directory has the same path. Neither may displace these copies.
         let source = format!("{} {}", cluster_id(data)?, data.canonicalize()?.display());
         let lineage = Lineage::read(&DiskFs, data);
-        let is_own = |id: Option<&str>| match (&lineage, id) {
+        let is_own = |copy: &Path, id: Option<&str>| match (&lineage, id) {
             (Ok(Some(lineage)), Some(id)) => lineage.includes(id),
-            (Ok(Some(lineage)), None) => lineage.predates_ids,
-            (Ok(None), None) => list(&data.join(TOPICS)).is_ok_and(|topics| !topics.is_empty()),
+            (Ok(Some(lineage)), None) => lineage.predates_ids && shares_topic(data, copy),
+            (Ok(None), None) => shares_topic(data, copy),
             _ => false,
         };
         let (mut copies, mut foreign) = (Vec::new(), 0);
@@ -67,7 +67,7 @@ impl<'a> Series<'a> {
             let named = dir.join(&member.name);
             if path == named.with_added_extension(EXTENSION) {
                 partial::remove_abandoned(&path)?;
-            } else if path == named && is_own(member.directory_id.as_deref()) {
+            } else if path == named && is_own(&path, member.directory_id.as_deref()) {
                 copies.push(Dated {
                     number: member.number,
                     path,
@@ -147,4 +147,16 @@ impl<'a> Series<'a> {
         }
         Ok(())
     }
+}
+
+/// Recognizes a copy without a directory id: a topic that is created again after a loss gets another id.
+fn shares_topic(data: &Path, copy: &Path) -> bool {
+    let id =
+        |root: &Path, name: &str| match Found::read(&DiskFs, &root.join(TOPICS).join(name), name) {
+            Ok(Ok(Some(Found::Topic(file)))) => Some(file.id),
+            _ => None,
+        };
+    let topics = list(&copy.join(TOPICS)).unwrap_or_default();
+    let mut names = topics.keys().filter_map(|name| name.to_str());
+    names.any(|name| id(copy, name).is_some_and(|copied| id(data, name) == Some(copied)))
 }

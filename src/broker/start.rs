@@ -513,7 +513,11 @@ fn claim<F: Fs>(
     bind: impl FnOnce() -> Result<(), String>,
 ) -> Result<DataDir<F>, String> {
     let words = |error: Error| error.to_string();
-    let lock = || DataDir::lock(fs.clone(), root).map_err(words);
+    let lock = || -> Result<DataDir<F>, String> {
+        let data_dir = DataDir::lock(fs.clone(), root).map_err(words)?;
+        data_dir.check_copied_settings().map_err(words)?;
+        Ok(data_dir)
+    };
     if DataDir::is_claimed(fs, root).map_err(words)? {
         // Who owns the directory is the better news where the address is taken as well.
         let data_dir = lock()?;

@@ -42,6 +42,11 @@ impl<F: Fs> Store<F> {
             Err(error) if self.context.restored.borrow().is_some() => return Err(error),
             read => read.unwrap_or_default(),
         };
+        if self.is_restoring && on_disk.is_none() {
+            log::warn!(
+                "this backup does not record the settings of its broker; check that retention is set as it was there"
+            );
+        }
         self.stored_settings.inherited = match &on_disk {
             Some(stored) if self.is_restoring => Startup::inheritance(stored),
             Some(stored) => stored.inherited.clone(),
@@ -130,7 +135,7 @@ impl<F: Fs> Store<F> {
                 )
             } else {
                 format!(
-                    "`{original}` stays in force; restart with it to confirm that, or with `{own}` for the default"
+                    "`{original}` stays in force; restart with it to confirm that, or with `{own}` to delete what the default does not keep"
                 )
             }
         };

@@ -204,3 +204,16 @@ fn only_copies_of_a_secured_broker_are_closed_to_other_users() {
         }
     }
 }
+
+#[test]
+fn no_broker_starts_on_a_copy_that_lost_its_settings_until_it_is_repaired() {
+    let copy = made_by("backup", &Dir::filled());
+    fs::remove_file(copy.data.join("startup-settings")).unwrap();
+    let started = mini_broker::testing::Broker::builder()
+        .directory(&copy.data)
+        .start_on("127.0.0.1:0");
+    assert!(started.is_err_and(|error| error.contains("lacks its file startup-settings")));
+    expect(1, &["verify"], &[&copy]);
+    expect(0, &["repair", "--yes"], &[&copy]);
+    assert!(Server::start(&copy.data, &[]).stop().success());
+}

@@ -150,6 +150,9 @@ fn an_emptied_directory_with_the_same_cluster_id_deletes_no_copy_but_a_restored_
         )
         .unwrap();
         Server::start(&dir.data, &["--create-topic=orders"]).stop();
+        if !has_id {
+            fs::remove_file(dir.data.join("directory-id")).unwrap();
+        }
         let [_, empty] = [(); 2].map(|()| keep(&dir, &series, "1"));
         assert!(good.exists() && entries(&series).len() == 2);
 

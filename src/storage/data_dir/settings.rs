@@ -1,11 +1,13 @@
 //! The file `startup-settings`, through which a copy knows what its broker was started with.
 
+use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::DataDir;
-use super::restore::read_json;
+use super::restore::{BACKUP_MARK, read_json};
+use super::{DEFAULTS, DataDir, exists, read_text};
 use crate::fs::Fs;
 use crate::storage::Error;
 
@@ -53,6 +55,28 @@ pub(crate) fn flag(name: &str, value: &str) -> String {
 }
 
 impl<F: Fs> DataDir<F> {
+    /// Refuses a copy that has lost a file of settings. Only the list in its mark shows that loss, and the first start removes the mark.
+    pub(crate) fn check_copied_settings(&self) -> Result<(), Error> {
+        if !self.is_marked()? {
+            return Ok(());
+        }
+        let text = read_text(&self.fs, &self.root.join(BACKUP_MARK)).unwrap_or_default();
+        let mark: Value = serde_json::from_str(&text.unwrap_or_default()).unwrap_or_default();
+        let files = mark.get("files").and_then(Value::as_array);
+        for file in files.into_iter().flatten() {
+            if let Some(name @ (STARTUP_SETTINGS | DEFAULTS)) =
+                file.get("path").and_then(Value::as_str)
+                && !exists(&self.fs, &self.root.join(name))?
+            {
+                let message = format!(
+                    "this backup lacks its file {name}, so retention could delete too much; fetch the copy again, or accept the loss with `mini-broker repair`"
+                );
+                return Err(Error::io("opening", &self.root)(io::Error::other(message)));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn write_settings(&self, settings: &StoredSettings) -> Result<(), Error> {
         self.write_json(STARTUP_SETTINGS, settings)
     }
