@@ -68,6 +68,10 @@ pub fn read<R: Row>(file: &impl File) -> io::Result<Rows<R>> {
         if filled < buffer.len() {
             return Ok(found);
         }
+        // An active index ends in a hole of up to 10 MiB.
+        if position >= file.data_end()? && file.len()?.is_multiple_of(R::BYTES as u64) {
+            return Ok(found);
+        }
     }
 }
 
