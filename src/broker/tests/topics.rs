@@ -264,7 +264,11 @@ fn a_crash_at_any_operation_of_create_and_delete_leaves_all_or_nothing() {
         let deleted = matches!(rig.reply(&Request::Delete(b"old")), Response::Done);
         let created = matches!(rig.reply(&create("new", Some(2), &[])), Response::Done);
         let is_over = rig.fs.struck() == 0;
-        for (label, mut after) in vec![("crash", rig.crashed()), ("kill", rig.killed())] {
+        for (label, restart) in [
+            ("crash", Rig::crashed as fn(&Rig) -> Rig),
+            ("kill", Rig::killed),
+        ] {
+            let mut after = restart(&rig);
             let names = after.topic_names();
             assert!(names.contains(&"keep".into()), "{label} at {at}");
             assert!(

@@ -101,7 +101,8 @@ fn a_refused_commit_is_not_taken_for_one_of_the_next_topic_of_that_name() {
         for n in 0..7 {
             rig.put("t", &n.to_string());
         }
-        for mut rig in vec![rig.killed(), rig.crashed()] {
+        for restart in [Rig::killed, Rig::crashed] {
+            let mut rig = restart(&rig);
             consume(&mut rig, ALICE);
             let offsets: Vec<i64> = given(&mut rig, ALICE).iter().map(|at| at.1).collect();
             assert_eq!(offsets, (0..7).collect::<Vec<_>>(), "fault at {at}");
