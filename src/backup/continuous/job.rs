@@ -81,7 +81,7 @@ impl Job<'_> {
         let mut unused = lock
             .as_ref()
             .filter(|file| file.metadata().is_ok_and(|found| found.len() == 0));
-        follower.writer.was_emptied =
+        follower.writer.has_lost_history =
             lock.is_some() && unused.is_none() && follower.writer.is_first();
         loop {
             let next = Instant::now() + every;
@@ -204,15 +204,15 @@ impl<'a> Follower<'a> {
     }
 
     fn lasting_problem(&self) -> Option<String> {
-        const EMPTIED: &str = "its earlier copies are gone, so it began anew; check the mount or the endpoint, and restart it";
-        let emptied = self.writer.was_emptied.then(|| EMPTIED.to_owned());
+        const LOST: &str = "its earlier copies are gone or incomplete, so it began anew; check the mount, the endpoint and any lifecycle rule, and restart it to end this warning";
+        let lost = self.writer.has_lost_history.then(|| LOST.to_owned());
         let unchecked = self
             .inspection_error
             .as_ref()
             .map(|error| format!("it cannot be checked: {error}"));
         Some(
             self.job
-                .attention(&self.writer.problem().or(unchecked).or(emptied)?),
+                .attention(&self.writer.problem().or(unchecked).or(lost)?),
         )
     }
 

@@ -82,8 +82,8 @@ pub(super) struct Writer {
     /// The latest point that the store has confirmed.
     pub(super) stored: Option<Header>,
     pub(super) fork: Option<String>,
-    /// Whether the store has lost all copies that this directory had in it.
-    pub(super) was_emptied: bool,
+    /// Whether the store has lost objects of this directory. A new copy does not bring the earlier moments back.
+    pub(super) has_lost_history: bool,
     prune_error: Option<io::Error>,
 }
 
@@ -105,7 +105,7 @@ impl Writer {
             pending: None,
             stored: None,
             fork: None,
-            was_emptied: false,
+            has_lost_history: false,
             prune_error: None,
         })
     }
@@ -172,7 +172,7 @@ impl Writer {
             own.map(|point| point.copy.as_str()),
             now_ms,
         )?;
-        self.was_emptied |= self.stored.is_some() && self.is_first();
+        self.has_lost_history |= self.stored.is_some() && self.is_first();
         if is_exchanged {
             self.tracker = Tracker::new(&self.root);
         }
@@ -255,6 +255,7 @@ impl Writer {
             return;
         }
         self.copy.has_lost_objects |= !findings.is_complete;
+        self.has_lost_history |= !findings.is_complete;
         if self.fork.is_some() {
             self.copy.garbage.clear();
         }
@@ -295,15 +296,15 @@ impl Writer {
 
     /// What needs an operator's attention, although points are stored.
     pub(super) fn problem(&self) -> Option<String> {
+        if let Some(fork) = &self.fork {
+            return Some(format!(
+                "{fork}. Stop the wrong broker, and delete the copies of its branch"
+            ));
+        }
         if self.copy.has_lost_objects {
             return Some(format!(
                 "objects of the copy {} have disappeared, so a new copy is needed; remove any lifecycle rule that expires them",
                 self.copy.next.copy
-            ));
-        }
-        if let Some(fork) = &self.fork {
-            return Some(format!(
-                "{fork}. Stop the wrong broker, and delete the copies of its branch"
             ));
         }
         if let Some(damage) = self.tracker.damage() {

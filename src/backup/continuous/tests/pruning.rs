@@ -140,7 +140,7 @@ fn objects_that_a_lifecycle_rule_deleted_are_uploaded_again() {
         site.store.remove_all(prefix);
         assert!(upkeep(&mut writer, Keep::Days(7)).contains("have disappeared"));
         writer.round(NOW).unwrap();
-        assert_eq!(writer.was_emptied, prefix.is_empty());
+        assert!(std::mem::take(&mut writer.has_lost_history));
         assert_eq!(upkeep(&mut writer, Keep::Days(7)), "");
         site.assert_restorable();
     }
