@@ -109,7 +109,10 @@ impl Inspection {
             for &number in copy.points.iter().rev() {
                 self.store.delete(&point::key(&copy.name, number))?;
             }
-            (self.console.print)(&format!("deleted the old copy {}", copy.name));
+            (self.console.print)(&format!(
+                "deleted the old copy {}; its blocks stay while they are shared or less than a day old",
+                copy.name
+            ));
         }
         Ok(unused.into_iter().collect())
     }

@@ -195,6 +195,8 @@ impl Client {
                 "; it does not speak TLS, so use http:// or another port"
             } else if cause.contains("CaUsedAsEndEntity") {
                 "; the store's certificate is marked as a CA: create it with `-addext basicConstraints=CA:FALSE`, and name it in AWS_CA_BUNDLE"
+            } else if method == "PUT" && (cause.contains("reset") || cause.contains("Broken pipe")) {
+                "; some stores close the connection to refuse an upload, so check that the key has s3:PutObject"
             } else {
                 ""
             };
