@@ -19,6 +19,12 @@ impl<F: Fs> Store<F> {
     pub(super) fn backup_warning(&self, now: Now) -> Option<String> {
         let describe = |kind: Kind| {
             let last = self.last_backup(kind);
+            let is_first =
+                last.due_ms.is_some() && last.good_ms.is_none() && last.problem.is_none();
+            let first = is_first.then(|| {
+                "the continuous backup has started, but its first copy is not complete yet"
+                    .to_owned()
+            });
             let is_overdue = last.due_ms.is_some_and(|due_ms| now.wall_ms > due_ms);
             let overdue = is_overdue.then(|| {
                 format!(
@@ -26,7 +32,7 @@ impl<F: Fs> Store<F> {
                     kind.file_name()
                 )
             });
-            last.problem.into_iter().chain(overdue)
+            last.problem.into_iter().chain(first).chain(overdue)
         };
         let problems: Vec<_> = Kind::ALL.into_iter().flat_map(describe).collect();
         // A problem names paths, which may contain anything.
