@@ -115,7 +115,7 @@ impl Restore<'_> {
         partial
             .publish(|staged| {
                 make_usable(staged, existing.filter(|dir| dir.uid() != 0))?;
-                if existing.is_none() && copy.is_some() {
+                if existing.is_none() {
                     set_attributes(&lock, &staged.metadata()?)?;
                 }
                 // Some of the files must not pass for a data directory.

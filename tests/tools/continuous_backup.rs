@@ -1,6 +1,7 @@
 //! `serve --backup`, `backup --follow` and `restore`, with objects in a directory.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -105,4 +106,17 @@ fn a_store_that_has_lost_its_copies_raises_a_warning() {
         assert!(server.stop().success());
         fs::remove_dir_all(&store.data).unwrap();
     }
+}
+
+#[test]
+fn a_restored_directory_is_private_and_outside_its_store() {
+    let (dir, store, restored) = (Dir::new(), Dir::new(), Dir::new());
+    let server = Server::start(&dir.data, &["--backup", str(&store.data)]);
+    wait_for_log(&server, "stored the copy");
+    assert!(server.stop().success());
+    let (code, _, err) = tool(&["restore", str(&store.data), str(&restored.data)]);
+    assert_eq!(code, 0, "{err}");
+    assert_eq!(restored.data.metadata().unwrap().mode() & 0o007, 0);
+    let (code, _, err) = tool(&["restore", str(&store.data), str(&store.data.join("data"))]);
+    assert!(code == 1 && err.contains("is inside"), "{err}");
 }

@@ -81,6 +81,9 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let Some(target) = target else {
                 return list(&*store, &catalog, args.json).map(|()| ExitCode::SUCCESS);
             };
+            if let Location::Path(path) = &location {
+                crate::backup::check_outside(target.dir, path).map_err(cannot_restore)?;
+            }
             let selection = Selection {
                 copy: args.name.as_deref(),
                 at_ms: args.at,
