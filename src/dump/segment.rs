@@ -206,26 +206,33 @@ impl Segment {
             return Ok((base, Vec::new()));
         }
         // A file with a name of its own has offsets of its own: they count from its first, unless that is destroyed.
-        let mut base = first_offset(window)?;
+        let first = first_offset(window)?;
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        if let FileKind::Torn(named) | FileKind::Damaged(named) = file_kind(&name)
-            && !(named..=named + i64::from(i32::MAX)).contains(&base)
-        {
-            base = named;
-        }
         // The operator may produce these records again, so entries inside values must not appear among them.
-        if name.contains(INTACT_TORN) {
-            let rows = index_cut_bytes(window, base)?;
+        let is_intact_torn = name.contains(INTACT_TORN);
+        let named = match file_kind(&name) {
+            FileKind::Torn(base) | FileKind::Damaged(base) => Some(base),
+            _ => None,
+        };
+        // Bytes that were taken out of a log start with damage, which can look like a record of version 1.
+        let has_unknown_format = named.is_some() && window.layout_at(0)? == Some(Layout::V1);
+        let find = if is_intact_torn || has_unknown_format {
+            index_cut_bytes
+        } else {
+            find_entries
+        };
+        let Some(named) = named else {
+            return Ok((first, find(window, first)?));
+        };
+        let all = find(window, named)?;
+        if first > named && first - named <= i64::from(i32::MAX) {
             // Damage may have raised the first offset above those of intact records.
-            if let FileKind::Torn(named) = file_kind(&name) {
-                let all = index_cut_bytes(window, named)?;
-                if all.len() > rows.len() {
-                    return Ok((named, all));
-                }
+            let rows = find(window, first)?;
+            if rows.len() >= all.len() {
+                return Ok((first, rows));
             }
-            return Ok((base, rows));
         }
-        Ok((base, find_entries(window, base)?))
+        Ok((named, all))
     }
 
     /// The entries of an index; `None` if there is no such file.

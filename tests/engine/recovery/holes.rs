@@ -6,6 +6,7 @@ use super::*;
 
 const FIRST: &str = "00000000000000000000.log";
 const INTACT_TORN: &str = "00000000000000000000.intact.torn";
+const DAMAGED: &str = "00000000000000000000.damaged";
 
 fn config(layout: Layout) -> LogConfig {
     LogConfig {
@@ -91,7 +92,20 @@ fn zeros_that_may_have_been_synced_stay_as_damage() {
 
 /// The offsets that `dump` finds in the file that the warning names.
 fn cut_offsets(fs: &Faulty) -> Vec<i64> {
-    let (path, mut offsets) = (file(INTACT_TORN), Vec::new());
+    dumped_offsets(fs, INTACT_TORN)
+}
+
+/// The offsets that `dump` finds once a repair has moved the log's bytes from `position` on to a file of their own.
+fn damaged_offsets(fs: &Faulty, position: u64) -> Vec<i64> {
+    let bytes = content(fs, FIRST).split_off(usize::try_from(position).unwrap());
+    put_file(fs, &file(DAMAGED), &bytes);
+    let offsets = dumped_offsets(fs, DAMAGED);
+    fs.remove_file(&file(DAMAGED)).unwrap();
+    offsets
+}
+
+fn dumped_offsets(fs: &Faulty, name: &str) -> Vec<i64> {
+    let (path, mut offsets) = (file(name), Vec::new());
     if fs.exists(&path).unwrap() {
         let segment = Segment::of_file(fs, &path).unwrap();
         let checked = segment.check(fs, &|| {}, &mut |event| {
@@ -112,8 +126,10 @@ fn dump_finds_the_records_after_a_header_of_which_only_the_magic_is_left() {
     let (fs, positions) = filled(Layout::V2, "t 0 5\n", false);
     remove(&fs, &["00000000000000000000.index"]);
     patch(&fs, FIRST, positions[5] + 2, &[0; 512]);
+    let intact: Vec<_> = (6..20).collect();
+    assert_eq!(damaged_offsets(&fs, positions[5]), intact);
     assert_eq!(recovered(&fs, Layout::V2).0, [0, 1, 2, 3, 4]);
-    assert_eq!(cut_offsets(&fs), (6..20).collect::<Vec<_>>());
+    assert_eq!(cut_offsets(&fs), intact);
 }
 
 #[test]
@@ -121,8 +137,10 @@ fn dump_finds_the_records_after_a_header_with_a_raised_offset() {
     let (fs, positions) = filled(Layout::V2, "t 0 5\n", false);
     remove(&fs, &["00000000000000000000.index"]);
     patch(&fs, FIRST, positions[5] + 19, &[0xff; 1536]);
+    let intact: Vec<_> = (7..20).collect();
+    assert_eq!(damaged_offsets(&fs, positions[5]), intact);
     assert_eq!(recovered(&fs, Layout::V2).0, [0, 1, 2, 3, 4]);
-    assert_eq!(cut_offsets(&fs), (7..20).collect::<Vec<_>>());
+    assert_eq!(cut_offsets(&fs), intact);
 }
 
 #[test]
@@ -160,13 +178,23 @@ fn random_holes_take_no_intact_record_unreported() {
         let entries = (0..).zip(ends.windows(2));
         let intact = entries.filter(|(_, at)| before[at[0]..at[1]] == after[at[0]..at[1]]);
         let intact: Vec<i64> = intact.map(|(offset, _)| offset).collect();
+        let assert_complete = |mut found: Vec<i64>| {
+            // No checksum covers the first bytes of a batch, so a changed one can be valid.
+            found.retain(|offset| layout == Layout::V2 || intact.contains(offset));
+            assert_eq!(found, intact, "seed {seed}");
+        };
+        let leading = (0..)
+            .zip(&intact)
+            .take_while(|(next, offset)| next == *offset);
+        let leading = leading.count();
+        let mut moved = damaged_offsets(&fs, ends[leading] as u64);
+        // A batch whose offset was zeroed is valid too, and has the number of an intact one.
+        moved.retain(|offset| layout == Layout::V2 || *offset > 0);
+        assert_complete([&intact[..leading], &moved].concat());
         for _ in 0..2 {
             let (served, cut) = (recovered(&fs, layout).0, cut_offsets(&fs));
             assert!(cut.iter().all(|offset| *offset > point), "seed {seed}");
-            // No checksum covers the first bytes of a batch, so a changed one can be valid.
-            let mut found = [served, cut].concat();
-            found.retain(|offset| layout == Layout::V2 || intact.contains(offset));
-            assert_eq!(found, intact, "seed {seed}");
+            assert_complete([served, cut].concat());
             fs = kill(&fs);
         }
     });
