@@ -314,7 +314,7 @@ fn find_entries(window: &mut Window<'_>, base: i64) -> io::Result<Vec<OffsetRow>
     let bounds = detect_bounds(window, base, i64::MAX, &rows)?;
     // Only a checksum tells an entry from other bytes.
     let Some(bounds) = bounds.filter(|bounds| bounds.layout != Layout::V1) else {
-        return extend_index(window, base..i64::MAX, rows);
+        return Ok(extend_index(window, base..i64::MAX, rows)?.rows);
     };
     let (mut position, mut expected) = (0, base);
     while position < window.limit() {

@@ -20,7 +20,7 @@ use crate::storage::{Error, LogConfig, OffsetRow};
 pub(crate) struct Indexes {
     /// The suffix and content of each.
     pub(crate) files: [(&'static str, Vec<u8>); 2],
-    /// The first lost offset of the last damage that intact records follow.
+    /// The first lost offset of the last damage that intact records follow, or may follow.
     pub(crate) last_hole: Option<i64>,
 }
 
@@ -37,8 +37,10 @@ pub(crate) fn intact_indexes<F: Fs>(
     if intact_bytes == window.limit() {
         return Ok(indexes);
     }
-    let rows = extend_index(&mut window, offsets.clone(), rows)?;
-    Ok(build_indexes(&mut window, &offsets, &rows)?.0)
+    let extended = extend_index(&mut window, offsets.clone(), rows)?;
+    let (mut indexes, _) = build_indexes(&mut window, &offsets, &extended.rows)?;
+    indexes.last_hole = indexes.last_hole.max(extended.gave_up_at);
+    Ok(indexes)
 }
 
 /// Indexes the entries that a walk with `rows` reaches. Also returns their size in bytes.

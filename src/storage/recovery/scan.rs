@@ -90,7 +90,7 @@ impl<F: Fs> Scan<'_, F> {
         } = self.name;
         let rows = index_rows::read_rows(self.fs, &segment_file(dir, base, "index"))?;
         let mut window = Window::new(log, size, SCAN_CHUNK_BYTES, Vec::new());
-        let rows = extend_index(&mut window, base..upper, rows)?;
+        let rows = extend_index(&mut window, base..upper, rows)?.rows;
         self.run_with(log, Some(&rows))
     }
 

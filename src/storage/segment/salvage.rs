@@ -41,14 +41,30 @@ impl Span {
 /// Intact entries with consecutive offsets, and the index entry of the first.
 type Run = (Span, OffsetRow);
 
+/// The result of searching damaged bytes.
+#[derive(Debug, Default)]
+struct Found {
+    runs: Vec<Run>,
+    /// The first lost offset of the last damage in which the search gave up. Intact entries may follow it.
+    gave_up_at: Option<i64>,
+}
+
+/// The result of [`extend_index`].
+#[derive(Debug)]
+pub(crate) struct Extended {
+    pub(crate) rows: Vec<OffsetRow>,
+    /// See [`Found::gave_up_at`].
+    pub(crate) gave_up_at: Option<i64>,
+}
+
 /// Adds an index entry to `rows` for each run of intact entries that a walk with them skips. `offsets` are those that the segment may hold.
 pub(crate) fn extend_index(
     window: &mut Window<'_>,
     offsets: Range<i64>,
     mut rows: Vec<OffsetRow>,
-) -> io::Result<Vec<OffsetRow>> {
+) -> io::Result<Extended> {
     let base = offsets.start;
-    let mut runs = Vec::new();
+    let mut found = Found::default();
     let mut has_entries = false;
     if let Some(bounds) = detect_bounds(window, base, offsets.end, &rows)? {
         let mut walk = Walk::new(bounds, 0, base);
@@ -60,7 +76,9 @@ pub(crate) fn extend_index(
                         bytes: bad.position..bad.next_position,
                         offsets: bad.offset..bad.next_offset,
                     };
-                    runs.append(&mut search(window, bounds, &gap)?);
+                    let mut in_gap = search(window, bounds, &gap)?;
+                    found.runs.append(&mut in_gap.runs);
+                    found.gave_up_at = in_gap.gave_up_at.or(found.gave_up_at);
                 }
                 Step::End => break,
             }
@@ -68,15 +86,16 @@ pub(crate) fn extend_index(
     }
     if !has_entries {
         let bytes = 0..window.limit();
-        runs = search_any_layout(window, &Span { bytes, offsets })?;
+        found = search_any_layout(window, &Span { bytes, offsets })?;
     }
+    let Found { runs, gave_up_at } = found;
     rows.extend(runs.into_iter().map(|(_, row)| row));
     rows.order_by_key(|row| row.position);
     rows.dedup();
-    Ok(rows)
+    Ok(Extended { rows, gave_up_at })
 }
 
-/// Whether intact entries follow the bad one at the start of `bytes`, whose offset is at least `offset`.
+/// Whether intact entries follow the bad one at the start of `bytes`, whose offset is at least `offset`. If the search gives up, they are assumed to.
 pub(crate) fn has_intact_entries(
     log: &dyn ReadAt,
     bytes: Range<u64>,
@@ -84,40 +103,42 @@ pub(crate) fn has_intact_entries(
 ) -> io::Result<bool> {
     let mut window = Window::new(log, bytes.end, SCAN_CHUNK_BYTES, Vec::new());
     let offsets = offset..i64::MAX;
-    Ok(!search_any_layout(&mut window, &Span { bytes, offsets })?.is_empty())
+    let found = search_any_layout(&mut window, &Span { bytes, offsets })?;
+    Ok(!found.runs.is_empty() || found.gave_up_at.is_some())
 }
 
-/// An index entry for each run that [`has_intact_entries`] found in bytes that were then cut off.
+/// An index entry for each run in bytes that were taken out of a log. It finds the same ones as [`has_intact_entries`].
 pub(crate) fn index_cut_bytes(window: &mut Window<'_>, base: i64) -> io::Result<Vec<OffsetRow>> {
     let (bytes, offsets) = (0..window.limit(), base..i64::MAX);
-    let runs = search_any_layout(window, &Span { bytes, offsets })?;
-    Ok(runs.into_iter().map(|(_, row)| row).collect())
+    let found = search_any_layout(window, &Span { bytes, offsets })?;
+    Ok(found.runs.into_iter().map(|(_, row)| row).collect())
 }
 
 /// Searches with the record format that explains the most bytes.
-fn search_any_layout(window: &mut Window<'_>, gap: &Span) -> io::Result<Vec<Run>> {
+fn search_any_layout(window: &mut Window<'_>, gap: &Span) -> io::Result<Found> {
     let bytes = |runs: &[Run]| runs.iter().map(|(run, _)| run.len()).sum::<u64>();
-    let mut best = Vec::new();
+    let mut best = Found::default();
     for layout in [Layout::V3, Layout::V2, Layout::V1] {
         let bounds = Bounds {
             base: gap.offsets.start,
             upper: gap.offsets.end,
             layout,
         };
-        let runs = search(window, bounds, gap)?;
+        let found = search(window, bounds, gap)?;
         // A readable first header settles it, unless it has version 1, which a partly zeroed one resembles.
         if layout != Layout::V1 && plausible_head(window, bounds, gap.bytes.start)?.is_some() {
-            return Ok(runs);
+            return Ok(found);
         }
-        if bytes(&runs) > bytes(&best) {
-            best = runs;
+        best.gave_up_at = best.gave_up_at.or(found.gave_up_at);
+        if bytes(&found.runs) > bytes(&best.runs) {
+            best.runs = found.runs;
         }
     }
     Ok(best)
 }
 
 /// The runs after the bad entry at the start of `gap`.
-fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Vec<Run>> {
+fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Found> {
     let mut runs = Vec::new();
     let mut position = gap.bytes.start;
     // Where the last known entry ends, and that entry if it is damaged.
@@ -169,7 +190,9 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Vec
             add_run(&mut runs, (run, row), gap);
         }
     }
-    Ok(runs)
+    // If a header claims all remaining bytes, they are the value of a torn record.
+    let gave_up_at = (position.max(boundary) < gap.bytes.end).then_some(gap.offsets.start);
+    Ok(Found { runs, gave_up_at })
 }
 
 /// Whether the bytes after `entry` have the next offset in the place where a header has it.
