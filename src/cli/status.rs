@@ -24,7 +24,7 @@ const PROBLEMS_SHOWN: usize = 10;
 
 /// Show the health of a broker.
 ///
-/// Exits with 0 if the broker accepts writes and all partitions are healthy, and with 1 otherwise or if it cannot be reached.
+/// Exits with 1 if the broker cannot be reached, refuses writes, or has an unhealthy partition or an expired certificate.
 #[derive(Debug, clap::Args)]
 #[command(
     after_long_help = "Examples:\n  mini-broker status\n  mini-broker status -b broker.example.com --json"

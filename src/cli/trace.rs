@@ -24,7 +24,7 @@ const BUSY_LINES: usize = 32;
 
 /// Show each request and its outcome, live.
 ///
-/// Prints one line when a request ends, for all protocols, until Ctrl-C. It shows no password, key or value. A protected broker allows it only to admins.
+/// Prints one line when a request ends, for all protocols, until Ctrl-C. It shows no password, key or value. On a secured broker, it needs the alter permission on the cluster.
 #[derive(Debug, clap::Args)]
 #[command(
     after_long_help = "Examples:\n  mini-broker trace --client billing\n  mini-broker trace --topic orders --api Produce,Fetch\n  mini-broker trace --errors --json"

@@ -38,7 +38,7 @@ pub(in crate::cli) struct BackupFlags {
     #[arg(long, value_name = "URL")]
     backup: Option<PathBuf>,
 
-    /// Number of days for which --backup keeps every state
+    /// Number of days for which --backup keeps every state, including today
     #[arg(long, value_name = "DAYS", default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..))]
     backup_keep: u16,
 
