@@ -203,26 +203,28 @@ fn false_headers_in_a_damaged_value_hide_no_later_record() {
 
 #[test]
 fn a_search_that_false_headers_exhaust_counts_as_damage() {
-    let (crashed, restored) = (Crashed::new(3), Dir::new());
-    let (before, lost) = (crashed.bytes_of(8), crashed.bytes_of(9));
-    let size = before.len();
-    // Each header claims the next 50, and is followed by one with the next offset.
-    let length = u32::try_from(50 * size - 12).unwrap();
-    let false_headers = (0..400_i64).flat_map(|number| {
-        let mut header = crashed.log[before.clone()].to_vec();
-        header[..8].copy_from_slice(&(9 + number / 50).to_be_bytes());
-        header[8..12].copy_from_slice(&length.to_be_bytes());
-        header
-    });
-    let log = [
-        &crashed.log[..lost.start],
-        &[0; 1024],
-        &false_headers.collect::<Vec<_>>(),
-        &crashed.log[lost.end..],
-    ];
-    fs::write(crashed.dir.log(0), log.concat()).unwrap();
-    let (code, out, err) = tool(&["restore", str(&crashed.dir.data), str(&restored.data)]);
-    assert!(code == 1 && err.contains("--allow-damage"), "{out}{err}");
-    Server::start(&crashed.dir.data, &[]).kill();
-    assert!(crashed.dir.log(0).with_extension("intact.torn").exists());
+    for has_header in [false, true] {
+        let (crashed, restored) = (Crashed::new(3), Dir::new());
+        let lost = crashed.bytes_of(9);
+        let header = |offset: i64, entries: usize| {
+            let length = u32::try_from(entries * lost.len() - 12).unwrap();
+            let rest = &crashed.log[lost.clone()][12..];
+            [&offset.to_be_bytes()[..], &length.to_be_bytes(), rest].concat()
+        };
+        let mut log = crashed.log[..lost.start].to_vec();
+        // The real header is zeroed, or claims more than the file has.
+        log.extend(if has_header {
+            header(9, 1000)
+        } else {
+            vec![0; 1024]
+        });
+        // Each false one ends where one with the next offset starts.
+        log.extend((0..400).flat_map(|number| header(9 + number / 50, 50)));
+        log.extend(&crashed.log[lost.end..]);
+        fs::write(crashed.dir.log(0), log).unwrap();
+        let (code, out, err) = tool(&["restore", str(&crashed.dir.data), str(&restored.data)]);
+        assert!(code == 1 && err.contains("--allow-damage"), "{out}{err}");
+        Server::start(&crashed.dir.data, &[]).kill();
+        assert!(crashed.dir.log(0).with_extension("intact.torn").exists());
+    }
 }

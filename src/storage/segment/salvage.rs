@@ -8,7 +8,7 @@
 use std::io;
 use std::ops::Range;
 
-use crate::format::{EntryHead, Layout};
+use crate::format::{EntryHead, Layout, v1};
 use crate::fs::ReadAt;
 use crate::ordered::SharedSort;
 use crate::storage::OffsetRow;
@@ -125,8 +125,10 @@ fn search_any_layout(window: &mut Window<'_>, gap: &Span) -> io::Result<Found> {
             layout,
         };
         let found = search(window, bounds, gap)?;
-        // A readable first header settles it, unless it has version 1, which a partly zeroed one resembles.
-        if layout != Layout::V1 && plausible_head(window, bounds, gap.bytes.start)?.is_some() {
+        // A readable first header settles it, unless it is an empty record of version 1, which a partly zeroed header resembles.
+        if let Some(head) = plausible_head(window, bounds, gap.bytes.start)?
+            && (layout != Layout::V1 || head.length as usize > v1::HEADER_BYTES)
+        {
             return Ok(found);
         }
         best.gave_up_at = best.gave_up_at.or(found.gave_up_at);
@@ -190,8 +192,7 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Fou
             add_run(&mut runs, (run, row), gap);
         }
     }
-    // If a header claims all remaining bytes, they are the value of a torn record.
-    let gave_up_at = (position.max(boundary) < gap.bytes.end).then_some(gap.offsets.start);
+    let gave_up_at = (position < gap.bytes.end).then_some(gap.offsets.start);
     Ok(Found { runs, gave_up_at })
 }
 
