@@ -103,6 +103,20 @@ fn added_partitions_are_recognized_by_the_places_of_keys() {
 }
 
 #[test]
+fn a_recorded_addition_of_partitions_explains_even_a_few_moved_keys() {
+    scenario("partitions=2", async |_, mut admin| {
+        for key in ["anna", "ben", "cleo"] {
+            put(&mut admin, "t", key, "created").await;
+        }
+        admin.must("PARTITIONS t 5").await;
+        for key in ["anna", "ben", "cleo"] {
+            put(&mut admin, "t", key, "paid").await;
+        }
+        expect(&mut admin, "keys_in_several_partitions", "from 2 to 5").await;
+    });
+}
+
+#[test]
 fn a_retry_differs_from_records_that_the_application_repeats() {
     scenario("partitions=1", async |sim, mut admin| {
         let batch = numbered(&sim, 3);

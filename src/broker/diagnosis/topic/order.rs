@@ -50,23 +50,28 @@ fn keyless(case: &Case<'_>) -> Option<Finding> {
     })
 }
 
-/// Whether these partitioners, each with a number of partitions, account for all places of the keys.
+/// As [`matches_places`], for enough keys to rule out chance.
 fn is_placed_by(keys: &[&Key], rules: &[(Partitioner, u32)]) -> bool {
+    keys.len() >= MATCHED_KEYS_MIN && matches_places(keys, rules)
+}
+
+/// Whether these partitioners, each with a number of partitions, account for all places of the keys.
+fn matches_places(keys: &[&Key], rules: &[(Partitioner, u32)]) -> bool {
     let fits = |key: &Key, number: u32| {
         rules
             .iter()
             .any(|&(partitioner, count)| key.hashes.partition(partitioner, count) == number)
     };
     let mut compared = keys.iter().take(MATCHED_KEYS_MAX);
-    keys.len() >= MATCHED_KEYS_MIN
-        && compared.all(|key| key.partitions.iter().all(|&number| fits(key, number)))
+    compared.all(|key| key.partitions.iter().all(|&number| fits(key, number)))
 }
 
 fn split_keys(case: &Case<'_>) -> Option<Finding> {
     let keys = &case.sample.keys;
     let split: Vec<&Key> = keys.iter().filter(|key| key.partitions.len() > 1).collect();
     let example = split.first()?;
-    let (reason, advice) = split_reason(&split, case.topic.partition_count());
+    let recorded_before = case.topic.usage.grown.map(|(_, before)| before);
+    let (reason, advice) = split_reason(&split, case.topic.partition_count(), recorded_before);
     let text = format!(
         "Records of the same key lie in several partitions, so they can be consumed out of order: {} of {}, such as \"{}\" in partitions {}. {reason}",
         split.len(),
@@ -81,7 +86,8 @@ fn split_keys(case: &Case<'_>) -> Option<Finding> {
     )
 }
 
-fn split_reason(keys: &[&Key], count: u32) -> (String, &'static str) {
+/// `recorded_before` is the number of partitions before the last addition, if the broker saw one.
+fn split_reason(keys: &[&Key], count: u32, recorded_before: Option<u32>) -> (String, &'static str) {
     let advice = "Use one partitioner that hashes the key in all producers. In librdkafka, partitioner=murmur2_random matches Java.";
     for one in Partitioner::ALL {
         let fits = |other, partitions| is_placed_by(keys, &[(one, count), (other, partitions)]);
@@ -92,7 +98,10 @@ fn split_reason(keys: &[&Key], count: u32) -> (String, &'static str) {
                 advice,
             );
         }
-        if let Some(before) = (1..count.min(EARLIER_PARTITIONS_MAX)).find(|&it| fits(one, it)) {
+        // A known addition is no guess, so a few keys are enough.
+        let known = recorded_before.filter(|&it| matches_places(keys, &[(one, count), (one, it)]));
+        let guessed = || (1..count.min(EARLIER_PARTITIONS_MAX)).find(|&it| fits(one, it));
+        if let Some(before) = known.or_else(guessed) {
             let reason = format!(
                 "Their places match one partitioner before and after partitions were added, from {before} to {count}."
             );
