@@ -228,7 +228,8 @@ impl Segment {
         if first > named && first - named <= i64::from(i32::MAX) {
             // Damage may have raised the first offset above those of intact records.
             let rows = find(window, first)?;
-            if rows.len() >= all.len() {
+            let position = |row: &OffsetRow| row.position;
+            if rows.iter().map(position).eq(all.iter().map(position)) {
                 return Ok((first, rows));
             }
         }
