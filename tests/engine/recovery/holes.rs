@@ -1,8 +1,10 @@
 //! Sectors that a power cut left unwritten, between entries that reached the disk.
 
 use mini_broker::dump::segment::{Event, Segment};
+use mini_broker::format::compression::Codec;
 
 use super::*;
+use crate::batches::{encoded, numbered};
 
 const FIRST: &str = "00000000000000000000.log";
 const INTACT_TORN: &str = "00000000000000000000.intact.torn";
@@ -144,6 +146,17 @@ fn dump_finds_the_records_after_a_header_with_a_raised_offset() {
 }
 
 #[test]
+fn dump_finds_all_of_a_run_whose_offsets_include_a_raised_one() {
+    let (fs, _) = filled(Layout::V3, "", false);
+    let (batch, _) = encoded(&numbered(0, 2), Codec::None);
+    let at_offset = |offset: i64| [&offset.to_be_bytes()[..], &batch[8..]].concat();
+    let mut bytes = [5, 2, 4, 6, 8].map(at_offset).concat();
+    bytes[batch.len() - 10] ^= 1;
+    put_file(&fs, &file(INTACT_TORN), &bytes);
+    assert_eq!(cut_offsets(&fs), [2, 4, 6, 8]);
+}
+
+#[test]
 fn random_holes_take_no_intact_record_unreported() {
     world::histories(300, 100, |seed| {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -208,15 +221,19 @@ fn entries_in_the_value_of_a_torn_record_are_not_taken_for_records() {
             .encode(offset, &record(offset).borrow(), &mut value)
             .unwrap();
     }
-    for point in ["t 0 0\n", "t 0 1\n"] {
+    for (layout, point) in [
+        (Layout::V2, "t 0 0\n"),
+        (Layout::V2, "t 0 1\n"),
+        (Layout::V1, "t 0 0\n"),
+    ] {
         let fs = FaultFs::new(MemFs::new());
-        let mut world = World::start(&fs, FsyncPolicy::Always, config(Layout::V2), NOW).unwrap();
+        let mut world = World::start(&fs, FsyncPolicy::Always, config(layout), NOW).unwrap();
         world.put(&[Rec::new(NOW, &value)], NOW);
         drop(world);
         let fs = kill(&fs);
         put_file(&fs, Path::new("/data/recovery-point"), point.as_bytes());
         cut_log(&fs, FIRST, 1024);
-        assert_eq!(recovered(&fs, Layout::V2).0, [0; 0], "{point}");
-        assert_eq!(cut_offsets(&fs), [0; 0], "{point}");
+        assert_eq!(recovered(&fs, layout).0, [0; 0], "{layout:?} {point}");
+        assert_eq!(cut_offsets(&fs), [0; 0], "{layout:?} {point}");
     }
 }
