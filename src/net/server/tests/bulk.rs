@@ -76,6 +76,37 @@ fn a_failed_bulk_sync_refuses_its_records() {
 }
 
 #[test]
+fn a_sync_that_fails_in_a_bulk_roll_is_handled_in_the_same_turn() {
+    let mut failed_syncs = 0;
+    for at in 0..20 {
+        let files = FaultFs::new(MemFs::new());
+        let mut settings = Settings::new("/data");
+        settings.fsync = FsyncPolicy::Never;
+        let mut rig = Rig::on(files.clone(), settings);
+        rig.lines("CREATE t segment.bytes=500000\n");
+        files.put_off(u32::MAX);
+        // Four sealed segments wait for their sync, so the next roll syncs the oldest.
+        let bulk = rig.connect(large_batch().repeat(5));
+        rig.settle();
+        files.arm(Fault {
+            at,
+            from_then_on: false,
+            kind: FaultKind::Io,
+            reads: false,
+        });
+        rig.send(&bulk, large_batch());
+        for _ in 0..SYNC_TURNS {
+            rig.turn();
+            rig.server.check_invariants();
+        }
+        let next = rig.connect("PUT t a\n");
+        rig.settle();
+        failed_syncs += u32::from(next.text().starts_with("ERR READ_ONLY"));
+    }
+    assert!(failed_syncs > 0);
+}
+
+#[test]
 fn a_bulk_sync_on_an_overlay_learns_of_an_error_that_another_program_saw_first() {
     let (mut rig, files, bulk) = syncing();
     files.inner().ignore_sync_all();
