@@ -48,6 +48,8 @@ pub(super) struct Disk {
     /// A power cut with this seed between the next early output and its flush.
     pub(super) early_power_cut: Option<u64>,
     pub(super) next_sync_ms: i64,
+    /// After the next start, background work begins only when the broker has polled it this often.
+    pub(super) background_polls: Option<u32>,
     /// A file that the broker misses until the faults end.
     pub(super) hidden_file: Option<HiddenFile>,
     pub(super) has_failed: bool,

@@ -149,6 +149,9 @@ impl Machine {
                     self.fs.put_off(3);
                     server.set_bulk_bytes(bytes);
                 }
+                if let Some(polls) = sim.disk.borrow_mut().background_polls.take() {
+                    self.fs.put_off(polls);
+                }
                 self.server = Some(server);
                 self.deadline = sim.time();
                 if !sim.sometimes("start with a disk fault", sim.disk_has_failed()) {

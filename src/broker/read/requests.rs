@@ -108,16 +108,22 @@ impl<F: Fs> Store<F> {
         &mut self,
         key: PartitionKey,
     ) -> Result<&mut Partition<F>, RequestError> {
-        let error = match self.partitions.get_mut(key) {
+        match self.partitions.get_mut(key) {
             None => return Err(errors::topic_is_gone()),
             Some(partition) if partition.log.is_offline() => {
                 return Err(crate::broker::errors::of_system(&partition.log.refusal()));
             }
-            Some(partition) if partition.unflushed.is_some() => partition.log.write().err(),
-            Some(_) => None,
-        };
-        if let Some(error) = error {
-            self.fail_turn(key, &error);
+            Some(partition) if partition.unflushed.is_some() => {
+                let (written, has_failed) = (partition.log.write(), partition.log.has_failed());
+                if let Err(error) = written {
+                    self.fail_turn(key, &error);
+                }
+                // A sync after a roll can fail the log without failing the append.
+                if has_failed {
+                    self.fail_sync(key, &Error::ReadOnly);
+                }
+            }
+            Some(_) => {}
         }
         self.partitions
             .get_mut(key)

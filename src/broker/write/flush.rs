@@ -108,10 +108,6 @@ impl<F: Fs> Store<F> {
         let keys: SmallList<_> = dirty.keys.iter().chain(&deferred.keys).copied().collect();
         for &key in &keys {
             drop(self.written(key));
-            // A sync after a roll can fail the log without failing the append.
-            if self.log(key).is_some_and(Log::has_failed) {
-                self.fail_sync(key, &Error::ReadOnly);
-            }
         }
         self.durability.dirty.is_checked = false;
     }

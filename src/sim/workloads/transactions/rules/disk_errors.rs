@@ -118,3 +118,40 @@ fn a_commit_under_never_stays_whole_if_the_syncs_of_flush_messages_fail() {
         }
     }
 }
+
+#[test]
+fn a_commit_under_never_reports_its_outcome_if_a_roll_of_the_state_log_fails() {
+    for skip in 0..20 {
+        run(async move |s| {
+            s.sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+            s.sim.disk.borrow_mut().background_polls = Some(1000);
+            s.sim.configure("log.roll.ms", "1");
+            s.restart(None).await;
+            let lines = "ALTER txn segment.ms=1000000\nCOMMIT a txn/0 0";
+            assert_eq!(s.pipeline(lines).await, "OK OK");
+            // So many sealed segments wait for their sync that each further roll syncs the oldest.
+            for _ in 0..6 {
+                s.send(FIRST, "").await;
+                s.sim.advance(2);
+                s.end(Commit).await.unwrap();
+            }
+            s.send(FIRST, "x").await;
+            s.send(SECOND, "x").await;
+            s.producer.stage(&mut s.kafka, 1).await.unwrap();
+            s.sim.advance(2);
+            s.fail_sync_after(skip);
+            // On a full disk, the append itself would fail.
+            s.sim.disk.borrow_mut().bursts[0].kind = FaultKind::Io;
+            let is_committed = s.end(Commit).await.is_ok();
+            assert!(s.end_failure(), "operation {skip} was not reached");
+            s.sim.crash(Crash::Kill);
+            (s.kafka, s.text) = (s.sim.connect("kafka").await, s.sim.connect("text").await);
+            s.sim.sleep(2000).await;
+            let outputs = [s.values(FIRST).await.len(), s.values(SECOND).await.len()];
+            let input = usize::from(committed(&mut s.text, "a").await == Some(1));
+            assert_eq!(outputs, [input; 2], "operation {skip}");
+            let is_committed = is_committed || s.end(Commit).await.is_ok();
+            assert_eq!(is_committed, input == 1, "operation {skip}");
+        });
+    }
+}
