@@ -8,7 +8,7 @@
 use std::io;
 use std::ops::Range;
 
-use crate::format::{EntryHead, Layout, v1};
+use crate::format::{EntryHead, Layout};
 use crate::fs::ReadAt;
 use crate::ordered::SharedSort;
 use crate::storage::OffsetRow;
@@ -125,10 +125,7 @@ fn search_any_layout(window: &mut Window<'_>, gap: &Span) -> io::Result<Found> {
             layout,
         };
         let found = search(window, bounds, gap)?;
-        // A readable first header settles it, unless it is an empty record of version 1, which a partly zeroed header resembles.
-        if let Some(head) = plausible_head(window, bounds, gap.bytes.start)?
-            && (layout != Layout::V1 || head.length as usize > v1::HEADER_BYTES)
-        {
+        if has_header_of(window, bounds, gap.bytes.start)? {
             return Ok(found);
         }
         best.gave_up_at = best.gave_up_at.or(found.gave_up_at);
@@ -137,6 +134,17 @@ fn search_any_layout(window: &mut Window<'_>, gap: &Span) -> io::Result<Found> {
         }
     }
     Ok(best)
+}
+
+/// Whether the header at `position` shows that the record format is that of `bounds`.
+fn has_header_of(window: &mut Window<'_>, bounds: Bounds, position: u64) -> io::Result<bool> {
+    if bounds.layout != Layout::V1 {
+        return Ok(plausible_head(window, bounds, position)?.is_some());
+    }
+    // A partly zeroed header of version 2 resembles one of version 1, but has its offset where that has its timestamp.
+    let bytes = window.slice(position, PEEK_BYTES as u64)?;
+    let has_offset = |layout| offset_field(bytes, layout).is_some_and(|it| is_possible(bounds, it));
+    Ok(Layout::of(bytes) == Ok(Layout::V1) && has_offset(Layout::V1) && !has_offset(Layout::V2))
 }
 
 /// The runs after the bad entry at the start of `gap`.
@@ -178,8 +186,13 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Fou
         position = run.bytes.end;
         let is_value = match &damaged {
             Some(entry) if run.bytes.start < entry.bytes.end => {
-                run.bytes.end < entry.bytes.end.min(gap.bytes.end)
-                    || !has_wrong_length(window, bounds.layout, entry, &run)?
+                // A run that further damage ends early needs both the next offset and a checksum to speak for it.
+                let is_short = run.bytes.end < entry.bytes.end.min(gap.bytes.end);
+                let is_next = bounds.layout != Layout::V1 && run.offsets.start == entry.offsets.end;
+                if is_short && is_next {
+                    wasted_bytes += run.bytes.start - entry.bytes.start;
+                }
+                is_short && !is_next || !has_wrong_length(window, bounds.layout, entry, &run)?
             }
             _ => false,
         };
@@ -199,13 +212,23 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Fou
 /// Whether the bytes after `entry` have the next offset in the place where a header has it.
 fn has_successor(window: &Window<'_>, layout: Layout, entry: &Span) -> io::Result<bool> {
     let (bytes, _) = window.peek(entry.bytes.end)?;
+    Ok(Layout::of(&bytes) == Ok(layout) && offset_field(&bytes, layout) == Some(entry.offsets.end))
+}
+
+/// The number in the place where a header has its offset.
+fn offset_field(bytes: &[u8], layout: Layout) -> Option<i64> {
     let offset_at = match layout {
         Layout::V1 => 2,
         Layout::V2 => 12,
         Layout::V3 => 0,
     };
-    let offset = bytes.get(offset_at..).and_then(<[u8]>::first_chunk);
-    Ok(Layout::of(&bytes) == Ok(layout) && offset == Some(&entry.offsets.end.to_be_bytes()))
+    let field = bytes.get(offset_at..)?.first_chunk()?;
+    Some(i64::from_be_bytes(*field))
+}
+
+/// Whether the segment can hold this offset.
+fn is_possible(bounds: Bounds, offset: i64) -> bool {
+    (bounds.base..=bounds.base.saturating_add(i32::MAX.into())).contains(&offset)
 }
 
 /// Whether a damaged entry would be intact if its length made it end where `run` starts. Otherwise `run` is a part of its value.
@@ -248,13 +271,12 @@ fn plausible_head(
     if Layout::of(bytes) != Ok(bounds.layout) {
         return Ok(None);
     }
-    let possible = bounds.base..=bounds.base.saturating_add(i32::MAX.into());
     // `Window::head` may read as far as a false length says.
     let head = bounds
         .layout
         .head(window.slice(position, HEAD_BYTES_MAX)?)
         .ok();
-    Ok(head.filter(|head| possible.contains(&head.first_offset)))
+    Ok(head.filter(|head| is_possible(bounds, head.first_offset)))
 }
 
 /// The intact entries with consecutive offsets from `first` up to the position `limit`.

@@ -135,6 +135,32 @@ fn dump_finds_the_records_after_a_header_of_which_only_the_magic_is_left() {
 }
 
 #[test]
+fn a_header_that_begins_with_zeros_is_not_taken_for_version_1() {
+    for zeros in [5, 9, 16, 18] {
+        let (fs, positions) = filled(Layout::V2, "t 0 0\n", false);
+        remove(&fs, &["00000000000000000000.index"]);
+        patch(&fs, FIRST, positions[9] + 2, &vec![0; zeros]);
+        let intact: Vec<_> = (0..9).chain(10..20).collect();
+        assert_eq!(damaged_offsets(&fs, positions[9]), intact[9..], "{zeros}");
+        let found = [recovered(&fs, Layout::V2).0, cut_offsets(&fs)].concat();
+        assert_eq!(found, intact, "{zeros}");
+    }
+}
+
+#[test]
+fn dump_finds_the_records_between_a_raised_length_and_a_torn_end() {
+    for (layout, length_byte) in [(Layout::V2, 8), (Layout::V3, 9)] {
+        let (fs, positions) = filled(layout, "t 0 0\n", false);
+        remove(&fs, &["00000000000000000000.index"]);
+        patch(&fs, FIRST, positions[5] + length_byte, &[1]);
+        cut_log(&fs, FIRST, positions[19] + 100);
+        let found = [recovered(&fs, layout).0, cut_offsets(&fs)].concat();
+        let intact: Vec<_> = (0..5).chain(6..19).collect();
+        assert_eq!(found, intact, "{layout:?}");
+    }
+}
+
+#[test]
 fn dump_finds_the_records_after_a_header_with_a_raised_offset() {
     let (fs, positions) = filled(Layout::V2, "t 0 5\n", false);
     remove(&fs, &["00000000000000000000.index"]);
@@ -221,18 +247,21 @@ fn entries_in_the_value_of_a_torn_record_are_not_taken_for_records() {
             .encode(offset, &record(offset).borrow(), &mut value)
             .unwrap();
     }
-    for (layout, point) in [
-        (Layout::V2, "t 0 0\n"),
-        (Layout::V2, "t 0 1\n"),
-        (Layout::V1, "t 0 0\n"),
+    for (layout, point, key_bytes) in [
+        (Layout::V2, "t 0 0\n", 0),
+        (Layout::V2, "t 0 1\n", 0),
+        (Layout::V1, "t 0 0\n", 0),
+        (Layout::V1, "t 0 0\n", 5120),
     ] {
         let fs = FaultFs::new(MemFs::new());
         let mut world = World::start(&fs, FsyncPolicy::Always, config(layout), NOW).unwrap();
-        world.put(&[Rec::new(NOW, &value)], NOW);
+        let mut torn = Rec::new(NOW, &value);
+        torn.key = Some(vec![b'k'; key_bytes]);
+        world.put(&[torn], NOW);
         drop(world);
         let fs = kill(&fs);
         put_file(&fs, Path::new("/data/recovery-point"), point.as_bytes());
-        cut_log(&fs, FIRST, 1024);
+        cut_log(&fs, FIRST, key_bytes as u64 + 1024);
         assert_eq!(recovered(&fs, layout).0, [0; 0], "{layout:?} {point}");
         assert_eq!(cut_offsets(&fs), [0; 0], "{layout:?} {point}");
     }
