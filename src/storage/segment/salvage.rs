@@ -153,7 +153,7 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Fou
     let mut position = gap.bytes.start;
     // Where the last known entry ends, and that entry if it is damaged.
     let (mut boundary, mut damaged) = (position, None::<Span>);
-    let mut wasted_bytes = 0;
+    let (mut wasted_bytes, mut rechecked_bytes) = (0, 0);
     while position < gap.bytes.end && wasted_bytes <= WASTE_FACTOR_MAX * gap.len() {
         let Some(head) = plausible_head(window, bounds, position)? else {
             position += step_bytes(window.slice(position, PEEK_BYTES as u64)?);
@@ -188,9 +188,11 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Fou
             Some(entry) if run.bytes.start < entry.bytes.end => {
                 // A run that further damage ends early needs both the next offset and a checksum to speak for it.
                 let is_short = run.bytes.end < entry.bytes.end.min(gap.bytes.end);
-                let is_next = bounds.layout != Layout::V1 && run.offsets.start == entry.offsets.end;
+                let is_next = bounds.layout != Layout::V1
+                    && run.offsets.start == entry.offsets.end
+                    && rechecked_bytes <= WASTE_FACTOR_SELECTIVE * gap.len();
                 if is_short && is_next {
-                    wasted_bytes += run.bytes.start - entry.bytes.start;
+                    rechecked_bytes += run.bytes.start - entry.bytes.start;
                 }
                 is_short && !is_next || !has_wrong_length(window, bounds.layout, entry, &run)?
             }

@@ -266,3 +266,22 @@ fn entries_in_the_value_of_a_torn_record_are_not_taken_for_records() {
         assert_eq!(cut_offsets(&fs), [0; 0], "{layout:?} {point}");
     }
 }
+
+#[test]
+fn a_torn_value_that_repeats_the_next_entry_raises_no_alarm() {
+    let mut entry = Vec::new();
+    Layout::V2
+        .encode(1, &record(1).borrow(), &mut entry)
+        .unwrap();
+    entry.extend_from_slice(b"..");
+    let fs = FaultFs::new(MemFs::new());
+    let mut world = World::start(&fs, FsyncPolicy::Always, config(Layout::V2), NOW).unwrap();
+    world.put(&[Rec::new(NOW, &entry.repeat(100))], NOW);
+    let len = world.log.bytes();
+    drop(world);
+    let fs = kill(&fs);
+    put_file(&fs, Path::new("/data/recovery-point"), b"t 0 0\n");
+    cut_log(&fs, FIRST, len - 10);
+    assert_eq!(recovered(&fs, Layout::V2), (Vec::new(), false));
+    assert!(!fs.exists(&file(INTACT_TORN)).unwrap());
+}
