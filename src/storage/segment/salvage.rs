@@ -186,15 +186,15 @@ fn search(window: &mut Window<'_>, bounds: Bounds, gap: &Span) -> io::Result<Fou
         position = run.bytes.end;
         let is_value = match &damaged {
             Some(entry) if run.bytes.start < entry.bytes.end => {
-                // A run that further damage ends early needs both the next offset and a checksum to speak for it.
+                // Further damage or a gap from compaction can end a run early. It then needs a later offset and a matching checksum.
                 let is_short = run.bytes.end < entry.bytes.end.min(gap.bytes.end);
-                let is_next = bounds.layout != Layout::V1
-                    && run.offsets.start == entry.offsets.end
+                let is_later = bounds.layout != Layout::V1
+                    && run.offsets.start >= entry.offsets.end
                     && rechecked_bytes <= WASTE_FACTOR_SELECTIVE * gap.len();
-                if is_short && is_next {
+                if is_short && is_later {
                     rechecked_bytes += run.bytes.start - entry.bytes.start;
                 }
-                is_short && !is_next || !has_wrong_length(window, bounds.layout, entry, &run)?
+                is_short && !is_later || !has_wrong_length(window, bounds.layout, entry, &run)?
             }
             _ => false,
         };

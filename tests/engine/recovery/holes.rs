@@ -161,6 +161,20 @@ fn dump_finds_the_records_between_a_raised_length_and_a_torn_end() {
 }
 
 #[test]
+fn a_raised_length_hides_no_other_record_of_a_compacted_segment() {
+    for (layout, length_byte) in [(Layout::V2, 8), (Layout::V3, 9)] {
+        let (fs, positions) = filled(layout, "t 0 13\n", false);
+        remove(&fs, &["00000000000000000000.index"]);
+        let log = content(&fs, FIRST);
+        let position = |offset: usize| usize::try_from(positions[offset]).unwrap();
+        let kept = [0, 3, 7, 8, 12].map(|offset| &log[position(offset)..position(offset + 1)]);
+        put_file(&fs, &file(FIRST), &kept.concat());
+        patch(&fs, FIRST, positions[1] + length_byte, &[1]);
+        assert_eq!(recovered(&fs, layout).0, [0, 7, 8, 12], "{layout:?}");
+    }
+}
+
+#[test]
 fn dump_finds_the_records_after_a_header_with_a_raised_offset() {
     let (fs, positions) = filled(Layout::V2, "t 0 5\n", false);
     remove(&fs, &["00000000000000000000.index"]);
