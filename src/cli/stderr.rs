@@ -228,10 +228,13 @@ impl Write for Lines {
 mod tests {
     use super::*;
     use std::io::{BufRead, BufReader};
+    use std::os::unix::net::UnixStream;
 
     #[test]
     fn a_reader_who_comes_late_gets_what_fits_and_the_count_of_the_rest() {
-        let (reader, mut writer) = io::pipe().unwrap();
+        let (reader, mut writer) = UnixStream::pair().unwrap();
+        let timeout = Some(Duration::from_mins(1));
+        reader.set_read_timeout(timeout).unwrap();
         let queue = Arc::new(Queue::default());
         let writing = Arc::clone(&queue);
         thread::spawn(move || writing.write_out(&mut writer));
@@ -240,17 +243,19 @@ mod tests {
             queue.push(format!("{n:099}\n").as_bytes());
         }
         queue.finish(Duration::ZERO);
-        let mut came = 0;
+        let (mut came, mut told) = (0, 0);
         let mut reader = BufReader::new(reader).lines().map(Result::unwrap);
-        let told: usize = loop {
+        // A writer that starts late reports the dropped lines in two parts.
+        while came + told < lines {
             let line = reader.next().unwrap();
             if let Some((_, words)) = line.split_once("WARN  mini_broker] ") {
                 let (_, missing) = words.split_once("; lines missing: ").unwrap();
-                break missing.parse().unwrap();
+                told += missing.parse::<usize>().unwrap();
+            } else {
+                assert_eq!(line.len(), 99);
+                came += 1;
             }
-            assert_eq!(line.len(), 99);
-            came += 1;
-        };
+        }
         assert!(told > 0);
         assert_eq!(came + told, lines);
         queue.push(b"and on\n");
