@@ -80,6 +80,11 @@ impl Member<'_> {
         for _ in 0..sim.random(1..8) {
             for (partition, offset) in &mut positions {
                 let from = *offset;
+                if sim.is_ending() {
+                    // Fetching thousands of deleted offsets one by one would outlast the session.
+                    let client = &mut sim.connect("earliest").await;
+                    *offset = from.max(readers::offsets(client, topic, *partition).await?.start);
+                }
                 while self.poll(*partition, offset).await? && (sim.is_ending() || !sim.one_in(4)) {}
                 if *offset > from {
                     commits::kafka_commit(

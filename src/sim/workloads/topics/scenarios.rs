@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::history::Rule;
 use super::producers::{produce_batches, send_unencoded};
 use super::readers::{Protocol, offsets, read, tail_from};
-use super::{Topic, admin, final_check};
+use super::{Group, Topic, admin, final_check};
 use crate::fs::fault::FaultKind;
 use crate::sim::connection::Result;
 use crate::sim::damage::list;
@@ -235,6 +235,37 @@ fn compaction_finishes_in_a_partition_that_waits_for_a_thousand_segments_of_anot
         let topic = Topic::new(&sim, "a", 2);
         let finished = super::compaction::check_that_it_finishes(&topic).await;
         finished.unwrap();
+    });
+    let mut machine = Machine::new(&sim);
+    machine.run_clients();
+    machine.finish();
+}
+
+#[test]
+fn a_classic_group_catches_up_after_thousands_of_records_were_trimmed() {
+    let sim = Sim::new(0);
+    sim.finally("script", async |sim| {
+        let topic = Topic::new(&sim, "a", 2);
+        let client = &mut sim.connect("script").await;
+        client.must("CREATE a partitions=2").await;
+        for (partition, count) in [(0, 8000), (1, 1)] {
+            let messages: Vec<_> = (0..count)
+                .map(|_| topic.history.borrow_mut().new_message(partition, true))
+                .collect();
+            send_unencoded(client, &format!("a/{partition}"), &messages);
+            client.read_ok().await.unwrap();
+        }
+        let trim = Rule::Trim {
+            partition: 0,
+            below: 8000,
+        };
+        topic.history.borrow_mut().enable(trim);
+        client.must("TRIM a/0 8000").await;
+        let member = &mut sim.connect("member").await;
+        super::consume(member, &topic, Group::Classic)
+            .await
+            .unwrap();
+        assert_eq!(topic.delivered.borrow().len(), 1);
     });
     let mut machine = Machine::new(&sim);
     machine.run_clients();
