@@ -70,6 +70,8 @@ pub struct FaultFs<F> {
 pub struct FaultFile<T> {
     inner: T,
     plan: Rc<Plan>,
+    /// A torn write has consumed the error of a failed writeback. Linux would report it to the next sync.
+    has_sync_error: Cell<bool>,
 }
 
 /// The kind of a file operation.
@@ -274,6 +276,7 @@ where
         Ok(FaultFile {
             inner,
             plan: Rc::clone(&self.plan),
+            has_sync_error: Cell::new(false),
         })
     }
 
@@ -379,6 +382,9 @@ impl<F: File + LoseDirty> FaultFile<F> {
     /// A sync, which fails as a whole: what is dirty is lost.
     fn sync(&self, inner: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         match self.plan.count(Operation::Sync) {
+            None | Some(FaultKind::Short(_)) if self.has_sync_error.take() => {
+                inner().and(Err(FaultKind::Io.error()))
+            }
             None | Some(FaultKind::Short(_)) => inner(),
             Some(kind) => {
                 if kind == FaultKind::IoAfter {
@@ -422,7 +428,9 @@ impl<T: File + LoseDirty> File for FaultFile<T> {
         } else if let FaultKind::Torn(n) = kind {
             let written = part(n.min(bytes.len().saturating_sub(1)));
             self.inner.write_all_at(written, position)?;
-            self.inner.sync_data()?;
+            if self.inner.sync_data().is_err() {
+                self.has_sync_error.set(true);
+            }
         }
         Err(kind.error())
     }

@@ -150,3 +150,14 @@ fn a_read_only_file_system_gives_what_is_there() {
         assert_eq!(kind, io::ErrorKind::ReadOnlyFilesystem);
     }
 }
+
+#[test]
+fn a_torn_write_does_not_hide_a_failed_writeback_from_the_next_sync() {
+    let (memory, fs, file) = setup();
+    file.write_all_at(b"ab", 0).unwrap();
+    assert!(memory.fail_writeback(Path::new("/f")));
+    fs.arm(fault(0, FaultKind::Torn(1)));
+    assert!(file.write_all_at(b"cd", 2).is_err());
+    assert!(file.sync_data().is_err());
+    assert!(file.sync_data().is_ok());
+}
