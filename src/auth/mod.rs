@@ -21,7 +21,7 @@ pub(crate) use advice::shell_command;
 #[cfg(feature = "cli")]
 pub(crate) use advice::shell_word;
 pub(crate) use credential::{Credential, ITERATIONS, Mechanism, random_text, secrets_equal};
-pub(crate) use policy::sources::{Script, ScriptCommand, Sources};
+pub(crate) use policy::sources::{LatePassword, Script, ScriptCommand, Sources};
 pub(crate) use policy::{Change, Policy, Principal};
 pub(crate) use rights::{
     CLUSTER_NAME, GENERATED_ID_PREFIX, HIDDEN_TOPIC, INTERNAL_TOPICS, Named, Operation, Resource,

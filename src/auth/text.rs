@@ -278,6 +278,7 @@ impl fmt::Display for Change {
                 escaped(name),
                 mechanism.name()
             ),
+            Self::RecordScriptPassword(password) => write!(f, "script {}", script_words(password)),
             Self::AddAcl(acl) => write!(f, "acl {acl}"),
             Self::RemoveAcl(acl) => write!(f, "remove-acl {acl}"),
             Self::SetQuota(key, rate) => write!(
@@ -331,23 +332,36 @@ pub(crate) fn parse_changes(text: &str) -> Result<Vec<Change>, String> {
     Ok(changes)
 }
 
+const UNKNOWN_CHANGE: &str = "it does not start with user, admin, credential, acl, quota, remove-user, remove-credential or remove-acl";
+
 struct Words<'a>(SplitAsciiWhitespace<'a>);
 
 impl Words<'_> {
     fn change(&mut self, kind: &str) -> Result<Change, String> {
         Ok(match kind {
-"user" | "admin" => Change::AddUser { name: self.name()?, is_admin: kind == "admin" },
-"scram-user" => Change::AddScramUser(self.name()?),
-"remove-user" => Change::RemoveUser(self.name()?),
-"credential" => Change::SetCredential(self.name()?, self.credential()?),
-"remove-credential" => Change::RemoveCredential(self.name()?, self.named()?),
-"acl" => Change::AddAcl(self.acl()?),
-"remove-acl" => Change::RemoveAcl(self.acl()?),
-"quota" => Change::SetQuota(QuotaKey { user: self.selector()?, client: self.selector()?, direction: self.named()? }, self.number()?),
-"off" => Change::SwitchOff,
-// Not quoted: after `user NAME`, people may type a password.
-_ => return Err("it does not start with user, admin, credential, acl, quota, remove-user, remove-credential or remove-acl".to_owned()),
-})
+            "user" | "admin" => Change::AddUser {
+                name: self.name()?,
+                is_admin: kind == "admin",
+            },
+            "scram-user" => Change::AddScramUser(self.name()?),
+            "remove-user" => Change::RemoveUser(self.name()?),
+            "credential" => Change::SetCredential(self.name()?, self.credential()?),
+            "remove-credential" => Change::RemoveCredential(self.name()?, self.named()?),
+            "script" => Change::RecordScriptPassword(self.script_password()?),
+            "acl" => Change::AddAcl(self.acl()?),
+            "remove-acl" => Change::RemoveAcl(self.acl()?),
+            "quota" => Change::SetQuota(
+                QuotaKey {
+                    user: self.selector()?,
+                    client: self.selector()?,
+                    direction: self.named()?,
+                },
+                self.number()?,
+            ),
+            "off" => Change::SwitchOff,
+            // Not quoted: after `user NAME`, people may type a password.
+            _ => return Err(UNKNOWN_CHANGE.to_owned()),
+        })
     }
 
     fn credential(&mut self) -> Result<Credential, String> {

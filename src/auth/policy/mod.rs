@@ -15,7 +15,7 @@ use super::credential::{Credential, ITERATIONS, Mechanism};
 use super::quota::{QuotaKey, Quotas, Selector};
 use super::rights::{CLUSTER_NAME, HIDDEN_TOPIC, Named, Operation, Resource};
 use super::settings::{AccessSettings, KafkaRights};
-use sources::History;
+use sources::{History, ScriptPassword};
 use users::User;
 
 /// Users, ACLs and quotas together. Every change rewrites all of them.
@@ -78,6 +78,8 @@ pub(crate) enum Change {
     SetCredential(String, Credential),
     /// Removing the last one removes the user but, as in Kafka, not its ACLs.
     RemoveCredential(String, Mechanism),
+    /// Records that a script has stored this password, so that repeating it changes nothing.
+    RecordScriptPassword(ScriptPassword),
     AddAcl(Acl),
     RemoveAcl(Acl),
     /// A rate of 0 removes the quota.
@@ -392,7 +394,10 @@ impl Policy {
         let is_owner = *by == Principal::Owner;
         let concerns_admin = match change {
             Change::SetQuota(..) => false,
-            Change::SwitchOff if is_owner => false,
+            Change::SwitchOff | Change::RecordScriptPassword(_) if is_owner => false,
+            Change::RecordScriptPassword(_) => {
+                return refuse("only a command in the broker's container records script passwords");
+            }
             Change::SwitchOff => {
                 return refuse("only `mini-broker secure --off --data-dir DIR` removes all users");
             }
@@ -487,6 +492,10 @@ impl Policy {
             }
             Change::RemoveCredential(name, mechanism) => {
                 self.remove_credential(name, *mechanism)?;
+            }
+            Change::RecordScriptPassword(password) => {
+                let history = self.history.entry(password.user.clone()).or_default();
+                history.script.push(password.clone());
             }
             Change::AddAcl(acl) => drop(self.acls.edit().insert(acl.clone())),
             Change::RemoveAcl(acl) => drop(self.acls.edit().remove(acl)),
@@ -648,6 +657,7 @@ impl Change {
             }
             Self::RemoveUser(_)
             | Self::RemoveCredential(..)
+            | Self::RecordScriptPassword(_)
             | Self::RemoveAcl(_)
             | Self::SwitchOff => Ok(()),
         }

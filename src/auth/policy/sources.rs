@@ -6,7 +6,7 @@ use std::{io, slice};
 
 use crate::api::quoted;
 
-use super::Policy;
+use super::{Change, Policy};
 use crate::auth::credential::{Credential, Mechanism};
 use crate::auth::rights::Named;
 use crate::auth::settings::{AccessSettings, Login};
@@ -85,7 +85,7 @@ impl Script {
         (user, password): (&str, &str),
         mechanism: Mechanism,
         stored: &Policy,
-    ) -> io::Result<()> {
+    ) -> io::Result<ScriptPassword> {
         let earlier = stored
             .history
             .get(user)
@@ -101,14 +101,64 @@ impl Script {
         };
         self.0
             .retain(|it| it.user != user || it.mechanism != mechanism);
-        self.0.push(ScriptPassword {
+        let new = ScriptPassword {
             user: user.to_owned(),
             mechanism,
             credentials,
             command: Some(command),
             revocation: None,
-        });
-        Ok(())
+        };
+        self.0.push(new.clone());
+        Ok(new)
+    }
+}
+
+/// What becomes of a password that a script gives to a running broker.
+#[derive(Debug)]
+pub(crate) enum LatePassword {
+    /// Store it, together with this change.
+    New(Change),
+    Unchanged,
+    Revoked,
+}
+
+impl Script {
+    /// Adds a password of `kafka-configs --zookeeper` that comes after the start.
+    pub(crate) fn add_late(
+        &mut self,
+        (user, password): (&str, &str),
+        mechanism: Mechanism,
+        stored: &Policy,
+    ) -> io::Result<LatePassword> {
+        let new = self.add(
+            ScriptCommand::Zookeeper,
+            (user, password),
+            mechanism,
+            stored,
+        )?;
+        let mut valid = stored.scram_credentials(user).unwrap_or_default();
+        valid.retain(|it| it.with_password(password.as_bytes()).stored_key == it.stored_key);
+        let is_valid = |mechanism| valid.iter().any(|it| it.mechanism == mechanism);
+        let earlier = stored
+            .history
+            .get(user)
+            .into_iter()
+            .flat_map(|it| &it.script);
+        let same = earlier.filter(|it| it.credentials == new.credentials);
+        let given_for: Vec<_> = same.map(|it| it.mechanism).collect();
+        let is_repeated = given_for.contains(&mechanism);
+        Ok(if is_repeated && is_valid(mechanism) {
+            LatePassword::Unchanged
+        } else if given_for.into_iter().all(is_valid) {
+            // The stored credential takes its place, so deleting that one leaves nothing valid.
+            LatePassword::New(Change::RecordScriptPassword(ScriptPassword {
+                command: None,
+                revocation: Some(Revocation::Replaced),
+                ..new
+            }))
+        } else {
+            LatePassword::Revoked
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Decides who gets in, from Kafka's settings and from what the data directory records. Neither an upgrade nor a restore may open protected data.
 
+use std::cell::RefCell;
+use std::fs::File;
 use std::mem::take;
 
 use crate::api::quoted;
@@ -14,6 +16,7 @@ use super::container::may_have_records;
 use super::logins::{self, Logins, SCRAM_MODULE};
 use super::plan::{Plan, Rank, is_true};
 use super::properties::Properties;
+use super::script_users;
 
 /// What Kafka's settings add to the flags of `serve` about who gets in.
 #[derive(Debug, Default)]
@@ -28,11 +31,14 @@ pub(in crate::cli) struct Access {
     pub(super) has_client_auth: bool,
     pub(super) has_explicit_plaintext: bool,
     pub(super) is_container: bool,
+    /// Holds back the commands of a start script until its users are in force.
+    pub(super) script_lock: RefCell<Option<File>>,
 }
 
 /// Also adds to the plan's refusals and warnings.
 pub(super) fn settle(found: &Properties, is_container: bool, plan: &mut Plan) -> Access {
     let directory = plan.data_dir();
+    let script_lock = is_container.then(script_users::lock).flatten().into();
     // The checks before the start report a damaged file.
     let stored = policy_store::load(&DiskFs, &directory).unwrap_or_default();
     let mut logins = logins::read(found, &stored, is_container, plan);
@@ -88,6 +94,7 @@ pub(super) fn settle(found: &Properties, is_container: bool, plan: &mut Plan) ->
         has_client_auth: has_client_auth(found, plan),
         has_explicit_plaintext: plan.rank("plaintext") > Some(Rank::Image),
         is_container,
+        script_lock,
     }
 }
 

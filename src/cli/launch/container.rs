@@ -80,8 +80,10 @@ pub(super) fn is_kafkas(directory: &Path) -> bool {
     directory.join("meta.properties").exists() && !has_data(directory)
 }
 
+pub(super) const IMAGE_SCRIPT: &str = "/etc/kafka/docker/run";
+
 pub(in crate::cli) fn is_image() -> bool {
-    Path::new("/etc/kafka/docker/run").exists()
+    Path::new(IMAGE_SCRIPT).exists()
 }
 
 fn mountinfo() -> String {

@@ -179,6 +179,7 @@ fn start(launch: &Launch, matches: &ArgMatches, command: &[OsString]) -> Result<
     }
     if !launch.check && args.restore_if_empty()? {
         // The plan depends on what the directory holds.
+        drop(access);
         return start(launch, matches, command);
     }
     let mut resolved = access.check(&args)?;

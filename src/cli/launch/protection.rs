@@ -154,6 +154,7 @@ impl Access {
                 failed(format!("cannot remove {}: {error}", path.display()))
             })?;
         }
+        self.script_lock.take();
         if !had_users && broker.policy().expects_logins() {
             // The warning below reports a failure.
             let _ = try_close(&args.data_dir);

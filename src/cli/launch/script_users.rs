@@ -18,7 +18,7 @@ use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::security::SCRIPT_USERS;
 
-use super::container::{is_image, is_kafkas};
+use super::container::{IMAGE_SCRIPT, is_image, is_kafkas};
 use super::properties::read_text;
 
 /// For a script, and for the settings. Each is hashed at every start, which takes milliseconds.
@@ -32,6 +32,17 @@ const ZOOKEEPER_PREFIX: &str = "zookeeper ";
 
 /// The line that a failed start appends. The next command belongs to a new run of the script.
 const END: &str = "end";
+
+/// Orders a start and the commands that run beside it. Otherwise a command could add users after
+/// the start has read them, and before it has locked the data directory.
+///
+/// The lock is on a file of the image, because the container may be read-only. Returns `None`
+/// outside the image, or where its file system has no locks.
+pub(in crate::cli) fn lock() -> Option<File> {
+    File::open(IMAGE_SCRIPT)
+        .ok()
+        .filter(|file| file.lock().is_ok())
+}
 
 /// Adds options such as `SCRAM-SHA-256=[name=ann,password=secret]` to this run of the script.
 pub(in crate::cli) fn add(

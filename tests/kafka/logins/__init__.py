@@ -30,6 +30,7 @@ class Sequences:
         self.users = [User(f"user{number}") for number in range(count)]
         self.script = {user: {} for user in self.users}
         self.earlier_scripts = {user: [{}] for user in self.users}
+        self.late_script = {}
         self.has_own_rules = self.is_formatted = False
         self.steps, self.results = [], []
 
@@ -39,8 +40,8 @@ class Sequences:
     def some_mechanisms(self):
         return self.random.sample(MECHANISMS, self.random.choice([1, 1, 2]))
 
-    def edit_settings(self, sources, probability):
-        for user in self.users:
+    def edit_settings(self, sources, probability, count=None):
+        for user in self.users[:count]:
             for source in sources:
                 if self.chance(probability):
                     setattr(user, source, None if getattr(user, source) and self.chance(0.7) else user.new_password())
@@ -58,6 +59,8 @@ class Sequences:
             "KAFKA_CLIENT_USERS": ",".join(user.name for user in listed),
             "KAFKA_CLIENT_PASSWORDS": ",".join(user.variable for user in listed),
         }
+        if (first := self.users[0]).inter_broker:
+            self.container.variables |= {"KAFKA_INTER_BROKER_USER": first.name, "KAFKA_INTER_BROKER_PASSWORD": first.inter_broker}
 
     def plain_module(self):
         return PLAIN + "".join(f' user_{user.name}="{user.plain}"' for user in self.users if user.plain) + ";"
@@ -83,6 +86,16 @@ class Sequences:
                 self.container.run("kafka-configs", "--zookeeper=none", "--alter", "--user", user.name, add_config(passwords))
             user.run_script(passwords, self.has_own_rules)
             self.steps.append((user, "script", passwords))
+
+    def run_script_late(self):
+        """Repeats earlier commands, and adds new ones, while the broker runs."""
+        for user in self.users:
+            if self.chance(0.2):
+                self.late_script[user] = dict.fromkeys(sorted(self.some_mechanisms()), user.new_password())
+            for passwords in filter(None, (user.script, self.late_script.get(user))):
+                self.container.run("kafka-configs", "--zookeeper=none", "--alter", "--user", user.name, add_config(passwords))
+                user.run_script_late(passwords)
+                self.steps.append((user, "late script", passwords))
 
     def fail_start(self):
         """Runs a script whose password must not survive the next one."""
@@ -186,6 +199,7 @@ def against_model():
             for number in range(rounds):
                 run.edit_settings(("sample",), 0.1 if number else 0.7)
                 run.edit_settings(("plain", "variable"), 0.12)
+                run.edit_settings(("inter_broker",), 0.4, count=1)
                 for user in run.users:
                     if run.chance(0.3):
                         run.edit_script(user)
@@ -198,6 +212,7 @@ def against_model():
                 run.check()
                 for user in run.random.choices(run.users, k=len(run.users)):
                     run.alter(user, [run.container.address])
+                run.run_script_late()
                 run.check()
                 run.container.close()
                 if number == rounds * 2 // 3 - 1:

@@ -24,7 +24,7 @@ class Container:
             subprocess.run(["install", "-D", source, f"{self.root}{target}"], check=True)
         for name in ("kafka-storage", "kafka-configs"):
             (self.root / "bin" / name).symlink_to("mini-broker")
-        for path in ("etc/kafka/docker", "opt/kafka", "data"):
+        for path in ("etc/kafka/docker", "opt/kafka", "data", "proc/1/fd"):
             (self.root / path).mkdir(parents=True)
         (self.root / "etc/kafka/docker/run").touch()
 
@@ -46,9 +46,12 @@ class Container:
         addresses = re.findall(r"[\d.]+:\d+", self.process.stdout.readline())
         assert addresses, (self.root / "log").read_text()
         self.sasl_address, self.address = addresses
+        # Commands find the running broker by its open files.
+        (self.root / "proc/1/fd/3").symlink_to("/data/LOCK")
 
     def close(self):
         if self.process:
             self.process.kill()
             self.process.communicate()
         self.process = None
+        (self.root / "proc/1/fd/3").unlink(missing_ok=True)

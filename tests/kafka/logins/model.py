@@ -9,6 +9,8 @@ class User:
         self.used = []
         # From PlainLoginModule, bitnami's variables, and ScramLoginModule for the first mechanism.
         self.plain = self.variable = self.sample = None
+        # From KAFKA_INTER_BROKER_USER, for the first mechanism.
+        self.inter_broker = None
         self.is_sample_ignored = False
         # Passwords by mechanism.
         self.script, self.stored = {}, {}
@@ -28,6 +30,7 @@ class User:
         passwords = [
             mechanism == MECHANISMS[0] and not self.is_sample_ignored and self.sample,
             mechanism not in self.revoked_settings and self.variable,
+            mechanism == MECHANISMS[0] and mechanism not in self.revoked_settings and self.inter_broker,
             (mechanism, script) not in self.revoked_script and script,
         ]
         return [password for password in passwords if password]
@@ -56,11 +59,14 @@ class User:
         passwords |= {password for (mechanism, password), was in self.revoked_script.items() if was or mechanism in self.stored}
         if self.stored or any(self.revoked_settings.values()):
             passwords.add(self.variable)
+        if MECHANISMS[0] in self.stored or self.revoked_settings.get(MECHANISMS[0]):
+            passwords.add(self.inter_broker)
         return passwords
 
     def is_in_settings(self):
         has_variable = self.variable and len(self.revoked_settings) < len(MECHANISMS)
-        return self.plain or has_variable or (self.sample and not self.is_sample_ignored)
+        is_inter_broker = self.inter_broker and MECHANISMS[0] not in self.revoked_settings
+        return self.plain or has_variable or is_inter_broker or (self.sample and not self.is_sample_ignored)
 
     def set(self, mechanism, password):
         if mechanism in self.stored or self.was_changed:
@@ -97,6 +103,13 @@ class User:
         self.script = dict(script)
         self.is_sample_ignored |= bool(script)
 
+    def run_script_late(self, script):
+        """For a command beside the running broker, which is either new or an unchanged repetition."""
+        for mechanism, password in script.items():
+            if (mechanism, password) not in self.revoked_script and password != self.script.get(mechanism):
+                self.set(mechanism, password)
+                self.revoked_script[mechanism, password] = self.is_sample_ignored = True
+
     def start(self, is_formatted):
-        if self.sample and (is_formatted or self.plain or self.variable or self.stored):
+        if self.sample and (is_formatted or self.plain or self.variable or self.inter_broker or self.stored):
             self.is_sample_ignored = True

@@ -141,7 +141,9 @@ impl Args {
         let (entities, changes) = (self.entities()?, self.changes()?);
         if let Some(passwords) = Passwords::parse(&entities, &changes).map_err(failed)? {
             if self.target.is_own_zookeeper() {
-                passwords.apply_locally()?;
+                if !passwords.apply_locally()? {
+                    return Ok(());
+                }
             } else {
                 passwords.send(&mut self.target.wait(BROKER_WAIT)?.any)?;
             }

@@ -4,12 +4,16 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::api::quoted;
-use crate::auth::{self, Credential, Mechanism, Named, ScriptCommand, random_text};
+use crate::auth::{
+    self, Credential, LatePassword, Mechanism, Named, Script, ScriptCommand, random_text,
+};
+use crate::broker::policy_store;
 use crate::cli::failure::{Failure, failed};
 use crate::cli::launch::container::running_directory;
 use crate::cli::launch::script_users;
 use crate::cli::scram_option::ScramOption;
 use crate::cli::security::Store;
+use crate::fs::disk::DiskFs;
 use crate::mirror::{Connection, Error, check};
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::security::{
@@ -118,33 +122,49 @@ impl<'a> Passwords<'a> {
     }
 
     /// For `--zookeeper` in the broker's container, which needs neither a login nor a running broker.
-    pub(super) fn apply_locally(&self) -> Result<(), Failure> {
+    /// Returns whether all passwords were accepted.
+    pub(super) fn apply_locally(&self) -> Result<bool, Failure> {
+        let _lock = script_users::lock();
         match running_directory() {
             Some(directory) => self.store(&directory),
-            None => self.leave_for_start(),
+            None => self.leave_for_start().map(|()| true),
         }
     }
 
-    fn store(&self, directory: &Path) -> Result<(), Failure> {
+    /// A start script may run this at every start, so a revoked password is skipped. Failing would
+    /// end that script.
+    fn store(&self, directory: &Path) -> Result<bool, Failure> {
         let mut store = Store::open(directory)?;
-        let policy = store.policy()?;
-        let mut changes = Vec::new();
-        if !self.added.is_empty()
-            && !policy
-                .users()
-                .get(self.user)
-                .is_some_and(|user| user.is_stored)
-        {
-            changes.push(auth::Change::AddScramUser(self.user.to_owned()));
-        }
+        let policy = policy_store::load(&DiskFs, directory).map_err(failed)?;
+        let (mut script, mut changes, mut accepts_all) = (Script::default(), Vec::new(), true);
         for option in &self.added {
-            let (salt, salted) = salted(option)?;
-            let credential =
-                Credential::from_salted(option.mechanism, option.iterations, &salt, &salted);
-            changes.push(auth::Change::SetCredential(
-                self.user.to_owned(),
-                credential,
-            ));
+            let late = script.add_late((self.user, option.password), option.mechanism, &policy);
+            match late.map_err(failed)? {
+                LatePassword::New(record) => {
+                    let (salt, salted) = salted(option)?;
+                    let credential = Credential::from_salted(
+                        option.mechanism,
+                        option.iterations,
+                        &salt,
+                        &salted,
+                    );
+                    let set = auth::Change::SetCredential(self.user.to_owned(), credential);
+                    changes.extend([set, record]);
+                }
+                LatePassword::Unchanged => {}
+                LatePassword::Revoked => {
+                    accepts_all = false;
+                    log::warn!(
+                        "the {} password of {} is NOT changed, because the given one was deleted or replaced earlier; choose a new one, or set it with --bootstrap-server instead of --zookeeper",
+                        option.mechanism.name(),
+                        quoted(self.user.as_bytes())
+                    );
+                }
+            }
+        }
+        let is_stored = policy.users().get(self.user).is_some_and(|it| it.is_stored);
+        if !changes.is_empty() && !is_stored {
+            changes.insert(0, auth::Change::AddScramUser(self.user.to_owned()));
         }
         for &mechanism in &self.deleted {
             changes.push(auth::Change::RemoveCredential(
@@ -152,7 +172,7 @@ impl<'a> Passwords<'a> {
                 mechanism,
             ));
         }
-        store.apply(&changes)
+        store.apply(&changes).map(|()| accepts_all)
     }
 
     fn leave_for_start(&self) -> Result<(), Failure> {
