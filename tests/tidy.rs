@@ -53,7 +53,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "page", "protocol", "record", "registry", "schema", "search", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
-    ("mirror", &["addr", "api", "auth", "client", "format", "protocol", "record"]),
+    ("mirror", &["addr", "api", "auth", "broker", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "api", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
     ("backup", &["api", "auth", "broker", "clock", "dump", "entropy", "format", "fs", "record", "storage", "sys", "text", "timeout", "tls"]),
     ("cli", &["addr", "api", "auth", "backup", "broker", "client", "clock", "config", "dump", "entropy", "format", "fs", "json", "mirror", "murmur2", "net", "properties", "protocol", "record", "schema", "search", "storage", "sys", "testing", "text", "timeout", "timestamp", "tls"]),

@@ -4,6 +4,7 @@
 
 mod defaults;
 mod inherited;
+pub(crate) mod keys;
 mod schema_rules;
 mod table;
 mod value;
@@ -22,12 +23,12 @@ use crate::storage::{CleanupPolicy, LogConfig, TimestampType};
 pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
 pub(super) use defaults::{GroupDefaults, GroupOverrides, set_group_config};
 pub(crate) use inherited::{Difference, Startup};
+use keys::Key;
 pub(crate) use schema_rules::SchemaRules;
 #[cfg(feature = "schemas")]
 pub(crate) use schema_rules::SubjectStrategy;
 pub use table::Config;
-use table::{Entry, NO_CLEANUP, Scope, TABLE};
-pub(super) use table::{VERIFY_ENABLE, VERIFY_INITIAL_DELAY_MS};
+use table::{Deletes, Entry, NO_CLEANUP, Scope, TABLE};
 pub(super) use value::OffsetReset;
 use value::Value;
 
@@ -108,7 +109,7 @@ impl Overrides {
             let value = entry
                 .parse(&exact_text)
                 .ok_or_else(|| not_allowed(entry, name, text))?;
-            if entry.name == "remote.storage.enable" && value != Value::Number(0) {
+            if entry.name == keys::REMOTE_STORAGE_ENABLE.name() && value != Value::Number(0) {
                 return Err(refuse(format!(
                     "{name}=true is not supported: this broker has no tiered storage; omit it to keep all records on the local disk"
                 )));
@@ -194,7 +195,7 @@ impl Overrides {
     pub(super) fn needs_format_3(&self) -> bool {
         let is_new = |entry: &Entry| entry.config.is_none() && self.values.contains_key(entry.name);
         TABLE.iter().any(is_new)
-            || self.values.get("cleanup.policy") == Some(&Value::Number(NO_CLEANUP))
+            || self.values.get(keys::CLEANUP_POLICY.name()) == Some(&Value::Number(NO_CLEANUP))
     }
 
     /// Names and values, as a topic's file holds them.
@@ -230,32 +231,22 @@ impl InForce<'_> {
     /// The value of a config.
     #[must_use]
     pub fn value(&self, config: Config) -> i64 {
-        self.number_of(TABLE.iter().find(|entry| entry.config == Some(config)))
+        let entry = TABLE.iter().find(|entry| entry.config == Some(config));
+        entry.map_or(0, |entry| self.number(Key(entry)))
     }
 
     /// The value of a setting that [`Config`] lacks.
-    pub(crate) fn number(&self, name: &str) -> i64 {
-        self.number_of(TABLE.iter().find(|entry| entry.name == name))
+    pub(crate) fn number(&self, key: Key) -> i64 {
+        match self.get(key.0).0 {
+            Value::Number(number) => number,
+            Value::Text(_) => 0,
+        }
     }
 
     /// Whether a setting that is a list has this item.
-    pub(super) fn contains(&self, name: &str, item: &str) -> bool {
-        let entry = TABLE.iter().find(|entry| entry.name == name);
-        entry.is_some_and(|entry| {
-            entry
-                .kind
-                .show(&self.get(entry).0)
-                .split(',')
-                .any(|found| found == item)
-        })
-    }
-
-    fn number_of(&self, entry: Option<&Entry>) -> i64 {
-        debug_assert!(entry.is_some(), "the table lacks a setting");
-        match entry.map(|entry| self.get(entry).0) {
-            Some(Value::Number(number)) => number,
-            Some(Value::Text(_)) | None => 0,
-        }
+    pub(super) fn contains(&self, Key(entry): Key, item: &str) -> bool {
+        let list = entry.kind.show(&self.get(entry).0);
+        list.split(',').any(|found| found == item)
     }
 
     /// Every config of a topic: name, value, where it comes from; sorted by name.
@@ -402,6 +393,20 @@ fn in_milliseconds<'a>(name: &'a str, text: &str, place: Scope) -> (&'a str, Str
         ),
         None => (name, text.to_owned()),
     }
+}
+
+/// The topic settings that decide which records are deleted, or when.
+pub(crate) fn deleting_names() -> impl Iterator<Item = &'static str> {
+    TABLE
+        .iter()
+        .filter(|entry| entry.scope != Scope::Broker && entry.deletes != Deletes::Nothing)
+        .map(|entry| entry.name)
+}
+
+/// The settings that guarantee what is kept.
+pub(crate) fn protective_names() -> impl Iterator<Item = &'static str> {
+    let entries = TABLE.iter().filter(|entry| entry.deletes == Deletes::More);
+    entries.map(|entry| entry.name)
 }
 
 /// Every name that `--config` takes.

@@ -10,6 +10,7 @@ use std::ops::Range;
 use super::batches::Limits;
 use super::cluster::Cluster;
 use super::error::{Error, Failures, Refusal, Result, check};
+use crate::broker::configs::deleting_names;
 use crate::ordered::CollectTree;
 use crate::protocol::wire::messages::configs::{
     ConfigChange, DescribeConfigsRequest, DescribeConfigsResource, IncrementalAlterConfigsRequest,
@@ -27,22 +28,8 @@ const RETENTION_BYTES: &str = "retention.bytes";
 const TOMBSTONE_MS: &str = "delete.retention.ms";
 /// Only mini-broker has it. A topic that sets an older format itself refuses Kafka producers.
 const RECORD_VERSION: &str = "record.version";
-/// Read wherever their values come from.
-const EFFECTIVE: [&str; 13] = [
-    POLICY,
-    MAX_BYTES,
-    SEGMENT_BYTES,
-    TIMESTAMP_TYPE,
-    MAX_AGE,
-    MAX_AHEAD,
-    RETENTION_MS,
-    RETENTION_BYTES,
-    TOMBSTONE_MS,
-    "segment.ms",
-    "min.compaction.lag.ms",
-    "max.compaction.lag.ms",
-    "min.cleanable.dirty.ratio",
-];
+/// They decide which records a topic admits.
+const ADMISSION: [&str; 4] = [MAX_BYTES, TIMESTAMP_TYPE, MAX_AGE, MAX_AHEAD];
 /// Read only if the topic itself sets them. Those for replication and tiered storage describe a cluster, and are not read.
 const OVERRIDES: [&str; 12] = [
     RECORD_VERSION,
@@ -72,6 +59,11 @@ const KAFKA_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 const TRANSIT_MS: i64 = 1000;
 const SET_ON_TOPIC: i8 = 1;
 const TOPIC_RESOURCE: i8 = 2;
+
+/// The settings that are read wherever their values come from.
+fn effective() -> Vec<&'static str> {
+    deleting_names().chain(ADMISSION).collect()
+}
 
 /// A topic's settings, or changes to them.
 #[derive(Debug, Clone, Default)]
@@ -159,7 +151,8 @@ impl Settings {
     /// What a copy needs for the records that this topic admits today: it must keep timestamps, and accept them at any age.
     fn minimum_for_copy(&self) -> Self {
         let mut copy = self.clone();
-        copy.0.retain(|name, _| EFFECTIVE.contains(name));
+        let effective = effective();
+        copy.0.retain(|name, _| effective.contains(name));
         copy.0.insert(TIMESTAMP_TYPE, "CreateTime".to_owned());
         copy.0.insert(MAX_AGE, i64::MAX.to_string());
         copy.at_least(SEGMENT_BYTES, KAFKA_SEGMENT_BYTES_MIN)
@@ -260,7 +253,8 @@ pub(super) fn first_accepted(
 
 impl Cluster {
     pub(super) fn settings(&mut self, topics: &[String]) -> Result<HashMap<String, Settings>> {
-        let known = [&EFFECTIVE[..], &OVERRIDES, &SCHEMA_VALIDATION].concat();
+        let effective = effective();
+        let known = [effective.as_slice(), &OVERRIDES, &SCHEMA_VALIDATION].concat();
         let (side, mut described) = (self.side, HashMap::new());
         let mut failures = Failures::default();
         for topics in topics.chunks(200) {
@@ -279,7 +273,7 @@ impl Cluster {
                 let checked = check(result.error_code, result.error_message, action);
                 failures.note_in(side, topic, checked);
                 let relevant = result.configs.iter().filter(|config| {
-                    EFFECTIVE.contains(&config.name) || config.config_source == SET_ON_TOPIC
+                    effective.contains(&config.name) || config.config_source == SET_ON_TOPIC
                 });
                 let values = relevant.filter_map(|config| {
                     let name = known.iter().find(|name| **name == config.name)?;

@@ -16,18 +16,18 @@ const ROOMS: &[(&str, &str, &[&str])] = &[
     ("storage", "recovery", &["log", "data_dir", "segment"]),
     ("broker", ".", &["configs"]),
     ("broker", "configs", &[]),
-    ("broker", "groups", &[]),
+    ("broker", "groups", &["configs"]),
     ("broker", "transactions", &["groups"]),
     ("broker", "read", &[]),
     ("broker", "write", &["read"]),
     ("broker", "history", &["groups"]),
-    ("broker", "upkeep", &[]),
+    ("broker", "upkeep", &["configs"]),
     ("broker", "diagnosis", &["groups", "read"]),
     ("broker", "topics", &["read", "upkeep", "write"]),
     (
         "broker",
         "coordinator",
-        &["transactions", "groups", "read", "write"],
+        &["configs", "transactions", "groups", "read", "write"],
     ),
 ];
 

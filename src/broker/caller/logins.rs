@@ -11,6 +11,7 @@ use crate::auth::{
     HIDDEN_TOPIC, LoginScope, Mechanism, Named, Operation, Principal, Resource, random_text,
     secrets_equal,
 };
+use crate::broker::configs::keys;
 use crate::broker::security::logins::{Login, Stage};
 use crate::broker::security::passwords::Attempt;
 use crate::fs::Fs;
@@ -352,13 +353,13 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_mechanism_enabled(&self, name: &str) -> bool {
         match self.identity().login_scope.mechanisms {
             Some(own) => LoginScope::mechanism_bit(name).is_some_and(|bit| own & bit != 0),
-            None => self.defaults().contains("sasl.enabled.mechanisms", name),
+            None => self.defaults().contains(keys::SASL_MECHANISMS, name),
         }
     }
 
     /// `connections.max.reauth.ms`; zero if a login never expires.
     pub(crate) fn session_lifetime(&self) -> Duration {
-        let ms = self.defaults().number("connections.max.reauth.ms");
+        let ms = self.defaults().number(keys::CONNECTIONS_MAX_REAUTH_MS);
         Duration::from_millis(ms.unsigned_abs())
     }
 }

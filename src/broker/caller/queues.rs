@@ -5,7 +5,7 @@ use crate::api::share::ShareProgress;
 use crate::api::{ErrorCode, GroupKind, GroupState, RequestError, invalid_request, quoted};
 use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use crate::auth::Resource::Group;
-use crate::broker::configs::Setting;
+use crate::broker::configs::{Setting, keys};
 use crate::broker::groups::check_name;
 use crate::fs::Fs;
 
@@ -18,8 +18,8 @@ fn is_queue_config(name: &str) -> bool {
 
 fn use_default_of_take(setting: &mut Setting) {
     let default = match setting.name {
-        "share.auto.offset.reset" => "earliest",
-        "share.isolation.level" => "read_committed",
+        name if name == keys::SHARE_OFFSET_RESET.name() => "earliest",
+        name if name == keys::SHARE_ISOLATION.name() => "read_committed",
         _ => return,
     };
     if let Some((_, value, _)) = setting.values.last_mut() {

@@ -5,7 +5,7 @@ use crate::api::{Now, PartitionFigures, Request, RequestError, Target, Times, To
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use crate::auth::Resource::{Cluster, Topic};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
-use crate::broker::configs::{InForce, Level, Overrides, Setting};
+use crate::broker::configs::{InForce, Level, Overrides, Setting, keys};
 use crate::broker::store::Store;
 use crate::broker::{Preview, Settings, registry};
 use crate::fs::Fs;
@@ -36,7 +36,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The id by which Kafka clients know this broker.
     pub(crate) fn node_id(&self) -> i32 {
-        i32::try_from(self.defaults().number("node.id")).unwrap_or_default()
+        i32::try_from(self.defaults().number(keys::NODE_ID)).unwrap_or_default()
     }
 
     /// Total and free bytes of the data directory's file system.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::keys::GroupKey;
 use super::table::{Entry, GROUP_TABLE, Scope, TABLE};
 use super::value::{Kind, Value};
 use super::{Config, DEFAULT, Overrides, find, not_allowed, refuse};
@@ -261,13 +262,11 @@ impl GroupDefaults {
     }
 
     /// The value of a number or a boolean for a group with these overrides.
-    pub(in crate::broker) fn number(&self, own: &GroupOverrides, name: &str) -> u64 {
-        let entry = GROUP_TABLE.iter().find(|entry| entry.name == name);
-        debug_assert!(entry.is_some(), "the table lacks {name}");
-        let own = own.get(name).and_then(|text| entry?.kind.parse(text));
-        match own.as_ref().or(self.0.get(name)) {
+    pub(in crate::broker) fn number(&self, own: &GroupOverrides, GroupKey(entry): GroupKey) -> u64 {
+        let own = own.get(entry.name).and_then(|text| entry.kind.parse(text));
+        match own.as_ref().or(self.0.get(entry.name)) {
             Some(Value::Number(number)) => number.unsigned_abs(),
-            _ => entry.map_or(0, |entry| entry.default.unsigned_abs()),
+            _ => entry.default.unsigned_abs(),
         }
     }
 

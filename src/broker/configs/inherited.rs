@@ -1,22 +1,21 @@
 //! The settings that a restored broker takes over from its original, so that it deletes nothing that the original would have kept.
 
+use super::keys::{self, Key};
 use super::table::{NO_CLEANUP, TABLE};
 use super::value::Value;
-use super::{Config, Overrides};
+use super::{Config, Overrides, protective_names};
+use crate::ordered::SharedSort;
 use crate::storage::data_dir::settings::{StoredSettings, TOTAL_BYTES};
 
-const POLICY: &str = "cleanup.policy";
+const POLICY: &str = keys::CLEANUP_POLICY.name();
 
 /// The settings that decide what is deleted.
-const PROTECTIVE: [&str; 7] = [
-    POLICY,
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "offsets.retention.minutes",
-    "retention.bytes",
-    "retention.ms",
-    TOTAL_BYTES,
-];
+fn protective() -> Vec<&'static str> {
+    let mut names: Vec<_> = protective_names().collect();
+    names.order_by_key(|name| *name);
+    names.push(TOTAL_BYTES);
+    names
+}
 
 /// What a broker is started with.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -60,9 +59,10 @@ impl Startup {
     /// The protective values of the broker that stored these settings.
     pub(crate) fn inheritance(stored: &StoredSettings) -> Vec<(String, i64)> {
         let original = Self::from_stored(stored);
-        PROTECTIVE
+        protective()
+            .into_iter()
             .map(|name| (name.to_owned(), original.value(name)))
-            .to_vec()
+            .collect()
     }
 
     /// The names and values to store.
@@ -81,7 +81,7 @@ impl Startup {
     ) -> Vec<Difference> {
         let mut differences = Vec::new();
         inherited.retain(|(name, original)| {
-            let Some(name) = PROTECTIVE.into_iter().find(|known| known == name) else {
+            let Some(name) = protective().into_iter().find(|known| known == name) else {
                 return true;
             };
             let (own, is_explicit) = (self.value(name), self.is_explicit(name));
@@ -101,15 +101,16 @@ impl Startup {
         });
         let lag = self.configs.in_force().value(Config::MinCompactionLagMs);
         if lag > self.configs.in_force().value(Config::MaxCompactionLagMs) {
-            self.set("max.compaction.lag.ms", lag);
+            self.set(keys::MAX_COMPACTION_LAG_MS.name(), lag);
         }
         differences
     }
 
+    /// `name` is one of [`protective`].
     fn value(&self, name: &str) -> i64 {
-        match name {
-            TOTAL_BYTES => self.total_bytes.cast_signed(),
-            _ => self.configs.in_force().number(name),
+        match TABLE.iter().find(|entry| entry.name == name) {
+            Some(entry) => self.configs.in_force().number(Key(entry)),
+            None => self.total_bytes.cast_signed(),
         }
     }
 

@@ -6,7 +6,6 @@ use crate::broker::registry::check_own_name;
 use crate::record::PAYLOAD_BYTES_DEFAULT;
 
 use super::Overrides;
-use super::schema_rules::STRATEGIES;
 use super::value::OffsetReset;
 use super::value::{Kind, Value};
 
@@ -88,6 +87,16 @@ pub(super) enum Scope {
     Broker,
 }
 
+/// Whether a change of a setting can delete records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Deletes {
+    Nothing,
+    /// Those that the other settings would delete later.
+    Sooner,
+    /// Those that the old value guarantees to keep. A lower number keeps less, and -1 keeps all.
+    More,
+}
+
 /// A line of the table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
@@ -99,12 +108,8 @@ pub(super) struct Entry {
     pub(super) scope: Scope,
     pub(super) kind: Kind,
     pub(super) default: i64,
+    pub(super) deletes: Deletes,
 }
-
-/// Whether old records are checked before they are sent, and in the background.
-pub(in crate::broker) const VERIFY_ENABLE: &str = "log.verify.enable";
-/// How long after startup the background check may begin.
-pub(in crate::broker) const VERIFY_INITIAL_DELAY_MS: &str = "log.verify.initial.delay.ms";
 
 const INT_MAX: i64 = i32::MAX as i64;
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -112,6 +117,13 @@ const WEEK_MS: i64 = 7 * DAY_MS;
 const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 const CLEANUP_POLICIES: &[&str] = &["delete", "compact", "compact,delete", "delete,compact", ""];
 const COMPRESSION_TYPES: &[&str] = &["producer", "gzip", "snappy", "lz4", "zstd", "uncompressed"];
+
+/// The values of `confluent.*.subject.name.strategy`, in the order of `SubjectStrategy`.
+const STRATEGIES: &[&str] = &[
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
 
 /// The value of an empty `cleanup.policy`, which neither deletes nor compacts.
 pub(super) const NO_CLEANUP: i64 = 4;
@@ -128,6 +140,7 @@ const fn topic(name: &'static str, kind: Kind, default: i64) -> Entry {
         scope: Scope::Topic,
         kind,
         default,
+        deletes: Deletes::Nothing,
     }
 }
 
@@ -152,7 +165,7 @@ const fn group(name: &'static str, kind: Kind, default: i64) -> Entry {
 /// Every setting with its kind and default, sorted by name within its scope.
 #[rustfmt::skip]
 pub(super) const TABLE: &[Entry] = &[
-    topic("cleanup.policy", Kind::List(CLEANUP_POLICIES), 0)
+    topic("cleanup.policy", Kind::List(CLEANUP_POLICIES), 0).deletes(Deletes::More)
         .is(Config::CleanupPolicy).on_broker(Some("log.cleanup.policy")),
     topic("compression.gzip.level", number(-1, 9), -1),
     topic("compression.lz4.level", number(1, 17), 9),
@@ -162,7 +175,7 @@ pub(super) const TABLE: &[Entry] = &[
     topic_only("confluent.key.subject.name.strategy", Kind::Word(STRATEGIES)),
     topic_only("confluent.value.schema.validation", Kind::Boolean),
     topic_only("confluent.value.subject.name.strategy", Kind::Word(STRATEGIES)),
-    topic("delete.retention.ms", number(0, i64::MAX), DAY_MS)
+    topic("delete.retention.ms", number(0, i64::MAX), DAY_MS).deletes(Deletes::More)
         .is(Config::DeleteRetentionMs).on_broker(Some("log.cleaner.delete.retention.ms")),
     topic("file.delete.delay.ms", number(0, i64::MAX), 60_000)
         .is(Config::FileDeleteDelayMs).on_broker(Some("log.segment.delete.delay.ms")),
@@ -178,7 +191,7 @@ pub(super) const TABLE: &[Entry] = &[
         .on_broker(Some("log.local.retention.bytes")),
     topic("local.retention.ms", number(-2, i64::MAX), -2)
         .on_broker(Some("log.local.retention.ms")),
-    topic("max.compaction.lag.ms", number(1, i64::MAX), i64::MAX)
+    topic("max.compaction.lag.ms", number(1, i64::MAX), i64::MAX).deletes(Deletes::Sooner)
         .is(Config::MaxCompactionLagMs).on_broker(Some("log.cleaner.max.compaction.lag.ms")),
     topic("max.message.bytes", number(0, INT_MAX), PAYLOAD_BYTES_DEFAULT as i64)
         .is(Config::MaxMessageBytes).on_broker(Some("message.max.bytes")),
@@ -188,9 +201,9 @@ pub(super) const TABLE: &[Entry] = &[
         .is(Config::TimestampBeforeMaxMs).on_broker(Some("log.message.timestamp.before.max.ms")),
     topic("message.timestamp.type", Kind::Word(TIMESTAMP_TYPES), 0)
         .is(Config::TimestampType).on_broker(Some("log.message.timestamp.type")),
-    topic("min.cleanable.dirty.ratio", Kind::Ratio, HALF)
+    topic("min.cleanable.dirty.ratio", Kind::Ratio, HALF).deletes(Deletes::Sooner)
         .is(Config::MinCleanableDirtyRatio).on_broker(Some("log.cleaner.min.cleanable.ratio")),
-    topic("min.compaction.lag.ms", number(0, i64::MAX), 0)
+    topic("min.compaction.lag.ms", number(0, i64::MAX), 0).deletes(Deletes::More)
         .is(Config::MinCompactionLagMs).on_broker(Some("log.cleaner.min.compaction.lag.ms")),
     topic("min.insync.replicas", number(1, INT_MAX), 1).is(Config::MinInsyncReplicas),
     topic("preallocate", Kind::Boolean, 0)
@@ -199,17 +212,17 @@ pub(super) const TABLE: &[Entry] = &[
     topic("remote.log.copy.disable", Kind::Boolean, 0).on_broker(None),
     topic("remote.log.delete.on.disable", Kind::Boolean, 0).on_broker(None),
     topic("remote.storage.enable", Kind::Boolean, 0).on_broker(None),
-    topic("retention.bytes", number(-1, i64::MAX), -1)
+    topic("retention.bytes", number(-1, i64::MAX), -1).deletes(Deletes::More)
         .is(Config::RetentionBytes).on_broker(Some("log.retention.bytes")),
-    topic("retention.ms", number(-1, i64::MAX), WEEK_MS)
+    topic("retention.ms", number(-1, i64::MAX), WEEK_MS).deletes(Deletes::More)
         .is(Config::RetentionMs).on_broker(Some("log.retention.ms")),
-    topic("segment.bytes", number(14, INT_MAX), 1 << 30)
+    topic("segment.bytes", number(14, INT_MAX), 1 << 30).deletes(Deletes::Sooner)
         .is(Config::SegmentBytes).on_broker(Some("log.segment.bytes")),
     topic("segment.index.bytes", number(24, INT_MAX), 10 << 20)
         .is(Config::SegmentIndexBytes).on_broker(Some("log.index.size.max.bytes")),
     topic("segment.jitter.ms", number(0, i64::MAX), 0)
         .is(Config::SegmentJitterMs).on_broker(Some("log.roll.jitter.ms")),
-    topic("segment.ms", number(1, i64::MAX), WEEK_MS)
+    topic("segment.ms", number(1, i64::MAX), WEEK_MS).deletes(Deletes::Sooner)
         .is(Config::SegmentMs).on_broker(Some("log.roll.ms")),
     topic("unclean.leader.election.enable", Kind::Boolean, 0).is(Config::UncleanLeaderElectionEnable),
     broker("auto.create.topics.enable", Kind::Boolean, 1).is(Config::AutoCreateTopicsEnable),
@@ -226,11 +239,12 @@ pub(super) const TABLE: &[Entry] = &[
     broker("log.cleaner.dedupe.buffer.size", number(1024, i64::MAX), 128 << 20).is(Config::CleanerDedupeBufferSize),
     broker("log.initial.task.delay.ms", number(0, i64::MAX), 30_000).is(Config::InitialTaskDelayMs),
     broker("log.retention.check.interval.ms", number(1, i64::MAX), 300_000).is(Config::RetentionCheckIntervalMs),
-    broker(VERIFY_ENABLE, Kind::Boolean, 1),
-    broker(VERIFY_INITIAL_DELAY_MS, number(0, i64::MAX), 600_000),
+    broker("log.verify.enable", Kind::Boolean, 1),
+    broker("log.verify.initial.delay.ms", number(0, i64::MAX), 600_000),
     broker("node.id", number(0, INT_MAX), 0),
     broker("num.partitions", number(1, INT_MAX), 1).is(Config::NumPartitions),
-    broker("offsets.retention.minutes", number(1, INT_MAX), 7 * 24 * 60).is(Config::OffsetsRetentionMinutes),
+    broker("offsets.retention.minutes", number(1, INT_MAX), 7 * 24 * 60).deletes(Deletes::More)
+        .is(Config::OffsetsRetentionMinutes),
     broker("sasl.enabled.mechanisms", Kind::Set(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]), 0b111),
     broker("transaction.max.timeout.ms", number(1, INT_MAX), 900_000),
     broker("transactional.id.expiration.ms", number(1, INT_MAX), 7 * DAY_MS),
@@ -275,6 +289,10 @@ impl Entry {
             config: Some(config),
             ..self
         }
+    }
+
+    const fn deletes(self, deletes: Deletes) -> Self {
+        Self { deletes, ..self }
     }
 
     const fn on_broker(self, broker_name: Option<&'static str>) -> Self {

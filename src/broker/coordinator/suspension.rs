@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::offsets_topic::OFFSETS;
 use super::transactions::STATE;
 use crate::api::{ErrorCode, Now, RequestError};
-use crate::broker::configs::GroupDefaults;
+use crate::broker::configs::{GroupDefaults, keys};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::write::state_log::StateLog;
 use crate::broker::{Broker, errors};
@@ -37,11 +37,11 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn load_coordinators(&mut self, is_clean: bool, clock: &dyn Clock) {
         let now = self.store.read_clock(clock);
         let settings = self.store.in_force(None);
-        let delay_ms = settings.number("group.initial.rebalance.delay.ms");
+        let delay_ms = settings.number(keys::INITIAL_REBALANCE_DELAY_MS);
         self.groups.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
         self.groups.configs.defaults = GroupDefaults::of(&self.store.defaults);
-        self.transactions.max_timeout_ms = settings.number("transaction.max.timeout.ms");
-        self.transactions.expiration_ms = settings.number("transactional.id.expiration.ms");
+        self.transactions.max_timeout_ms = settings.number(keys::TRANSACTION_MAX_TIMEOUT_MS);
+        self.transactions.expiration_ms = settings.number(keys::TRANSACTIONAL_ID_EXPIRATION_MS);
         let (groups, transactions) = (
             self.coordinator().replay_groups(),
             self.coordinator().replay_transactions(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::api::ApiError;
 use crate::api::share::{DEAD_LETTER_TOPIC, REPLAY_GROUP_SUFFIX};
 use crate::auth::Peer;
+use crate::broker::configs::keys::{self, GroupKey};
 use crate::broker::configs::{
     GroupDefaults, GroupOverrides, OffsetReset, Setting, refuse, set_group_config,
 };
@@ -21,15 +22,12 @@ const GROUPS_MAX: usize = 10_000;
 /// logged the user in, a line feed and its subject follow.
 pub(in crate::broker) const DEAD_LETTER_SETTER: &str = "dead-letter-setter";
 
-/// The names of the heartbeat interval and the session timeout of a share group or consumer group.
-fn timers(is_share: bool) -> (&'static str, &'static str) {
+/// The heartbeat interval and the session timeout of a share group or consumer group.
+fn timers(is_share: bool) -> (GroupKey, GroupKey) {
     if is_share {
-        ("share.heartbeat.interval.ms", "share.session.timeout.ms")
+        (keys::SHARE_HEARTBEAT_MS, keys::SHARE_SESSION_MS)
     } else {
-        (
-            "consumer.heartbeat.interval.ms",
-            "consumer.session.timeout.ms",
-        )
+        (keys::CONSUMER_HEARTBEAT_MS, keys::CONSUMER_SESSION_MS)
     }
 }
 
@@ -71,23 +69,23 @@ impl GroupConfigs {
 
     pub(in crate::broker) fn share(&self, group: &str) -> ShareConfig {
         let overrides = self.of(group);
-        let number = |name| self.defaults.number(overrides, name);
+        let number = |key| self.defaults.number(overrides, key);
         let (reset, isolation) = (
-            overrides.get("share.auto.offset.reset"),
-            overrides.get("share.isolation.level"),
+            overrides.get(keys::SHARE_OFFSET_RESET.name()),
+            overrides.get(keys::SHARE_ISOLATION.name()),
         );
         ShareConfig {
-            lock: Duration::from_millis(number("share.record.lock.duration.ms")),
-            may_renew: number("share.renew.acknowledge.enable") == 1,
+            lock: Duration::from_millis(number(keys::SHARE_LOCK_MS)),
+            may_renew: number(keys::SHARE_RENEW_ENABLE) == 1,
             offset_reset: reset.and_then(|text| OffsetReset::parse(text)),
             isolation: isolation.map(|text| match text.as_str() {
                 "read_committed" => Isolation::Committed,
                 _ => Isolation::Uncommitted,
             }),
-            delivery_limit: number("share.delivery.count.limit")
+            delivery_limit: number(keys::SHARE_DELIVERY_LIMIT)
                 .try_into()
                 .unwrap_or(u16::MAX),
-            max_locks: number("share.partition.max.record.locks"),
+            max_locks: number(keys::SHARE_MAX_LOCKS),
         }
     }
 
@@ -146,7 +144,8 @@ impl GroupConfigs {
         }
         for (interval, timeout) in [false, true].map(timers) {
             let [interval_ms, timeout_ms] =
-                [interval, timeout].map(|name| self.defaults.number(&overrides, name));
+                [interval, timeout].map(|key| self.defaults.number(&overrides, key));
+            let (interval, timeout) = (interval.name(), timeout.name());
             // A default interval is shortened to fit.
             if overrides.contains_key(interval) && interval_ms >= timeout_ms {
                 return Err(refuse(format!(
@@ -161,10 +160,10 @@ impl GroupConfigs {
     pub(super) fn timing(&self, group: &str, is_share: bool, members: usize) -> Timing {
         let (interval, timeout) = timers(is_share);
         let overrides = self.of(group);
-        let millis = |name| Duration::from_millis(self.defaults.number(overrides, name));
+        let millis = |key| Duration::from_millis(self.defaults.number(overrides, key));
         let session_timeout = millis(timeout);
         let heartbeat_interval = match millis(interval) {
-            own if overrides.contains_key(interval) && own < session_timeout => own,
+            own if overrides.contains_key(interval.name()) && own < session_timeout => own,
             interval => {
                 let spread = Duration::from_millis(members as u64 / 2);
                 interval.max(spread).min(session_timeout / 3)

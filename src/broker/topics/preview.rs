@@ -2,26 +2,13 @@
 
 use crate::api::units::duration_in_words;
 use crate::api::{Now, RequestError, counted};
-use crate::broker::configs::InForce;
+use crate::broker::configs::{InForce, deleting_names};
 use crate::broker::store::Store;
 use crate::broker::warnings::format_bytes;
 use crate::fs::Fs;
 use crate::storage::LogConfig;
 use crate::storage::cleanup::preview::Losses;
 use crate::work::{self, Budget};
-
-/// The settings that decide which records are deleted, or when.
-const DELETING: [&str; 9] = [
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-    "segment.bytes",
-    "segment.ms",
-];
 
 /// A dry run, which takes several turns for a large topic.
 #[derive(Debug, Default)]
@@ -173,7 +160,7 @@ impl<F: Fs> Store<F> {
                 effects.push(format!("{name} is now {before}, and becomes {after}."));
             }
         }
-        if preview.deleted() == 0 && !DELETING.iter().any(|name| preview.is_changed(name)) {
+        if preview.deleted() == 0 && !deleting_names().any(|name| preview.is_changed(name)) {
             return effects;
         }
         let config = new.log_config();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::api::{Now, PartitionKey};
-use crate::broker::configs::{VERIFY_ENABLE, VERIFY_INITIAL_DELAY_MS};
+use crate::broker::configs::keys::{VERIFY_ENABLE, VERIFY_INITIAL_DELAY_MS};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;

@@ -20,16 +20,17 @@ use super::jobs::{self, JobEvent, JobFailure, JobProcesses, KEY_BYTES_MAX, Outco
 use super::{POLL, Run};
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, StartAt, counted};
+use crate::broker::configs::keys;
 use crate::cli::failure::{Failure, Stop};
 use crate::cli::online::check_reader;
 use crate::cli::signals;
 use crate::client::{Admin, Endpoint, Error, Fetched, Lease};
 use crate::timeout::within;
 
-const LIMIT_CONFIG: &str = "share.delivery.count.limit";
-const RENEW_CONFIG: &str = "share.renew.acknowledge.enable";
-const LOCK_CONFIG: &str = "share.record.lock.duration.ms";
-const LOCKS_CONFIG: &str = "share.partition.max.record.locks";
+const LIMIT_CONFIG: &str = keys::SHARE_DELIVERY_LIMIT.name();
+const RENEW_CONFIG: &str = keys::SHARE_RENEW_ENABLE.name();
+const LOCK_CONFIG: &str = keys::SHARE_LOCK_MS.name();
+const LOCKS_CONFIG: &str = keys::SHARE_MAX_LOCKS.name();
 const BLOCKED: &str = "cannot run the command of --exec for a record, and share.partition.max.record.locks admits no other; its delivery counts";
 
 /// The lock duration if `QUEUE` shows none.

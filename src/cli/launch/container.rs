@@ -10,7 +10,7 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
 use crate::api::quoted;
-use crate::broker::configs::Overrides;
+use crate::broker::configs::{Overrides, protective_names};
 use crate::cli::Failure;
 use crate::fs::disk::DiskFs;
 use crate::ordered::SharedSort;
@@ -45,15 +45,6 @@ const KAFKA_DIRECTORIES: [&str; 4] = [
     "/bitnami/kafka/data",
     "/tmp/kraft-combined-logs",
     "/tmp/kafka-logs",
-];
-
-/// Settings that can delete what their defaults keep.
-const DELETING: &[&str] = &[
-    "cleanup.policy",
-    "delete.retention.ms",
-    "offsets.retention.minutes",
-    "retention.bytes",
-    "retention.ms",
 ];
 
 pub(super) fn set_defaults(plan: &mut Plan) {
@@ -237,7 +228,7 @@ pub(super) fn protect_existing_data(plan: &mut Plan) {
     for (name, default, _) in Overrides::default().in_force().describe_all() {
         if let Some((value, origin)) = plan.settings.get(name)
             && origin.rank.is_for_kafka()
-            && DELETING.contains(&name)
+            && protective_names().any(|protective| protective == name)
             && keeps_less(value, &default)
             && !is_marked_for(origin.rank, &directory)
         {

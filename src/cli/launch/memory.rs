@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::broker::configs::Overrides;
+use crate::broker::configs::{Config, Overrides};
 use crate::config::MAX_MEMORY_BYTES;
 
 use super::plan::{Origin, Plan, Rank};
@@ -32,7 +32,9 @@ fn fit(limit: u64, plan: &mut Plan) -> Result<(), String> {
     if connections < MAX_MEMORY_BYTES.default {
         plan.set("max-memory-bytes", [connections.to_string()], &origin);
     }
-    let default = Overrides::default().in_force().number(COMPACTION_BUFFER);
+    let default = Overrides::default()
+        .in_force()
+        .value(Config::CleanerDedupeBufferSize);
     if compaction < default.unsigned_abs() {
         plan.set_settings([(COMPACTION_BUFFER, &*compaction.to_string())], &origin)?;
     }

@@ -1,0 +1,70 @@
+//! The constants by which code reads settings. They extend [`super::Config`], which is released
+//! and cannot grow. The compiler looks each name up in its table, so a misspelt one is an error.
+
+use super::table::{Entry, GROUP_TABLE, TABLE};
+
+pub(crate) const CLEANUP_POLICY: Key = key("cleanup.policy");
+pub(crate) const CONNECTIONS_MAX_REAUTH_MS: Key = key("connections.max.reauth.ms");
+pub(crate) const INITIAL_REBALANCE_DELAY_MS: Key = key("group.initial.rebalance.delay.ms");
+pub(crate) const KEY_SCHEMA_VALIDATION: Key = key("confluent.key.schema.validation");
+pub(crate) const KEY_SUBJECT_STRATEGY: Key = key("confluent.key.subject.name.strategy");
+pub(crate) const MAX_COMPACTION_LAG_MS: Key = key("max.compaction.lag.ms");
+pub(crate) const NODE_ID: Key = key("node.id");
+pub(crate) const REMOTE_STORAGE_ENABLE: Key = key("remote.storage.enable");
+pub(crate) const SASL_MECHANISMS: Key = key("sasl.enabled.mechanisms");
+pub(crate) const TRANSACTION_MAX_TIMEOUT_MS: Key = key("transaction.max.timeout.ms");
+pub(crate) const TRANSACTIONAL_ID_EXPIRATION_MS: Key = key("transactional.id.expiration.ms");
+pub(crate) const VALUE_SCHEMA_VALIDATION: Key = key("confluent.value.schema.validation");
+pub(crate) const VALUE_SUBJECT_STRATEGY: Key = key("confluent.value.subject.name.strategy");
+pub(crate) const VERIFY_ENABLE: Key = key("log.verify.enable");
+pub(crate) const VERIFY_INITIAL_DELAY_MS: Key = key("log.verify.initial.delay.ms");
+
+pub(crate) const CONSUMER_HEARTBEAT_MS: GroupKey = group_key("consumer.heartbeat.interval.ms");
+pub(crate) const CONSUMER_SESSION_MS: GroupKey = group_key("consumer.session.timeout.ms");
+pub(crate) const SHARE_DELIVERY_LIMIT: GroupKey = group_key("share.delivery.count.limit");
+pub(crate) const SHARE_HEARTBEAT_MS: GroupKey = group_key("share.heartbeat.interval.ms");
+pub(crate) const SHARE_ISOLATION: GroupKey = group_key("share.isolation.level");
+pub(crate) const SHARE_LOCK_MS: GroupKey = group_key("share.record.lock.duration.ms");
+pub(crate) const SHARE_MAX_LOCKS: GroupKey = group_key("share.partition.max.record.locks");
+pub(crate) const SHARE_OFFSET_RESET: GroupKey = group_key("share.auto.offset.reset");
+pub(crate) const SHARE_RENEW_ENABLE: GroupKey = group_key("share.renew.acknowledge.enable");
+pub(crate) const SHARE_SESSION_MS: GroupKey = group_key("share.session.timeout.ms");
+
+/// A setting of a topic or of the broker.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Key(pub(super) &'static Entry);
+
+impl Key {
+    pub(crate) const fn name(self) -> &'static str {
+        self.0.name
+    }
+}
+
+/// A config of a group.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GroupKey(pub(super) &'static Entry);
+
+impl GroupKey {
+    pub(crate) const fn name(self) -> &'static str {
+        self.0.name
+    }
+}
+
+const fn key(name: &str) -> Key {
+    Key(find(TABLE, name))
+}
+
+const fn group_key(name: &str) -> GroupKey {
+    GroupKey(find(GROUP_TABLE, name))
+}
+
+const fn find(mut table: &'static [Entry], name: &str) -> &'static Entry {
+    while let [entry, rest @ ..] = table {
+        // `==` is not available in constants.
+        if entry.name.eq_ignore_ascii_case(name) {
+            return entry;
+        }
+        table = rest;
+    }
+    panic!("the table has no setting of this name")
+}
