@@ -18,7 +18,7 @@ use std::time::Duration;
 use crate::api::{ApiError, ConfigSource, ErrorCode, quoted};
 use crate::format::Layout;
 use crate::storage::data_dir::TopicFile;
-use crate::storage::{CleanupPolicy, LogConfig, TimestampType};
+use crate::storage::{CleanupPolicy, LogConfig, LogSettings, TimestampType};
 
 pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
 pub(super) use defaults::{GroupDefaults, GroupOverrides, set_group_config};
@@ -290,6 +290,14 @@ impl InForce<'_> {
     }
 
     /// What the engine acts on.
+    pub(super) fn log_settings(&self) -> LogSettings {
+        LogSettings {
+            released: self.log_config(),
+            max_age_ms: self.max_age_ms(),
+        }
+    }
+
+    /// The released part of what the engine acts on.
     #[must_use]
     pub fn log_config(&self) -> LogConfig {
         let keeps = self.value(Config::CleanupPolicy) == NO_CLEANUP;

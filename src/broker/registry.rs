@@ -41,8 +41,6 @@ pub(super) struct Topic {
     pub(super) sticky: Sticky,
     pub(super) usage: Usage,
     pub(super) flush: FlushRule,
-    /// `message.timestamp.before.max.ms`, where it applies.
-    pub(super) max_age_ms: Option<i64>,
     /// A deletion or a change failed in a way that may have left the topic's file otherwise: nothing is taken until the file is as it was.
     pub(super) is_doubtful: bool,
 }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 
 use crate::format::Layout;
 use crate::record::{NO_TIMESTAMP, PAYLOAD_BYTES_DEFAULT, Record};
@@ -110,6 +111,31 @@ pub struct LogConfig {
     pub max_compaction_lag_ms: i64,
     /// Some configs of the topic cannot be read: nothing is deleted until that is mended, since the defaults may be wrong for it.
     pub keeps_all: bool,
+}
+
+/// All settings of a log. New ones go here, because [`LogConfig`] is released and cannot grow.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct LogSettings {
+    pub(crate) released: LogConfig,
+    /// `message.timestamp.before.max.ms`, where it applies. The broker checks it, because its own
+    /// appends are exempt.
+    pub(crate) max_age_ms: Option<i64>,
+}
+
+impl Deref for LogSettings {
+    type Target = LogConfig;
+
+    #[inline]
+    fn deref(&self) -> &LogConfig {
+        &self.released
+    }
+}
+
+impl DerefMut for LogSettings {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut LogConfig {
+        &mut self.released
+    }
 }
 
 impl LogConfig {

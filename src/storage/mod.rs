@@ -35,6 +35,7 @@ pub mod segment;
 mod tail_cache;
 
 pub use cleanup::dirtiness::Dirtiness;
+pub(crate) use config::LogSettings;
 pub use config::{CleanupPolicy, FsyncPolicy, LogConfig, TimestampType};
 pub use context::LogContext;
 pub use error::{Damage, Error};

@@ -120,13 +120,12 @@ impl<F: Fs> Store<F> {
     fn put_in_force(&mut self, id: TopicId, overrides: Overrides, now: Now) {
         self.abort_cleaning(id, now.mono);
         let in_force = self.in_force(Some(&overrides));
-        let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
-        let max_age_ms = in_force.max_age_ms();
+        let (config, flush) = (in_force.log_settings(), FlushRule::new(in_force));
         let flush_due = flush.after.map(|after| now.mono.saturating_add(after));
         let Some(topic) = self.topics.set_overrides(id, overrides) else {
             return;
         };
-        (topic.flush, topic.max_age_ms) = (flush, max_age_ms);
+        topic.flush = flush;
         if config.cleanup.compacts() {
             self.cleaner.wake(now.mono);
         }
@@ -136,7 +135,7 @@ impl<F: Fs> Store<F> {
             let Some(partition) = self.partitions.get_mut(key) else {
                 continue;
             };
-            partition.log.set_config(config);
+            partition.log.set_settings(config);
             // Records were acknowledged under the old deadline, so it can only become earlier.
             if let Some((old, new)) = self.durability.due.get(&key).zip(flush_due) {
                 self.durability.due.set(key, old.min(new));

@@ -222,7 +222,6 @@ impl<F: Fs> Store<F> {
     ) -> TopicId {
         let in_force = self.in_force(Some(&overrides));
         let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
-        let max_age_ms = in_force.max_age_ms();
         if config.cleanup.compacts() {
             self.cleaner.wake(now.mono);
         }
@@ -241,7 +240,6 @@ impl<F: Fs> Store<F> {
                 ..Usage::default()
             },
             flush,
-            max_age_ms,
             is_doubtful: false,
         };
         let id = self.topics.insert(topic);

@@ -142,7 +142,8 @@ impl<F: Fs> Store<F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<(), RequestError> {
-        match self.topic_of(key).and_then(|topic| topic.max_age_ms) {
+        let partition = self.partitions.get(key);
+        match partition.and_then(|partition| partition.log.settings().max_age_ms) {
             Some(max_ms) => self.check_max_age(max_ms, payload, now),
             None => Ok(()),
         }

@@ -38,7 +38,7 @@ use super::data_dir::cleaned::Cleaned;
 use super::data_dir::torn::PendingCut;
 use super::names::segment_file;
 use super::segment::active::Active;
-use super::{Error, FsyncPolicy, LogConfig};
+use super::{Error, FsyncPolicy, LogConfig, LogSettings};
 use crate::storage::probe::FailedWrite;
 use batches::OpenBatch;
 pub use batches::Placed;
@@ -71,7 +71,7 @@ pub struct Log<F: Fs> {
     pub(super) topic: String,
     pub(super) partition: u32,
     pub(super) dir: PathBuf,
-    pub(super) config: LogConfig,
+    pub(super) config: LogSettings,
     /// The log start offset.
     pub(super) earliest: i64,
     /// The sealed segments.
@@ -105,6 +105,13 @@ pub struct Log<F: Fs> {
 impl<F: Fs> Log<F> {
     /// Replaces the configs. The next decision uses them, and compaction tries again where damage stopped it.
     pub fn set_config(&mut self, config: LogConfig) {
+        self.set_settings(LogSettings {
+            released: config,
+            ..self.config
+        });
+    }
+
+    pub(crate) fn set_settings(&mut self, config: LogSettings) {
         let old_limit_ms = self.config.age_limit_ms();
         if config.age_limit_ms() < old_limit_ms {
             self.late
@@ -117,6 +124,10 @@ impl<F: Fs> Log<F> {
     /// Sets `max.message.bytes` and returns the previous value.
     pub(crate) fn replace_message_limit(&mut self, bytes: u32) -> u32 {
         std::mem::replace(&mut self.config.max_message_bytes, bytes)
+    }
+
+    pub(crate) fn settings(&self) -> &LogSettings {
+        &self.config
     }
 
     /// The configs in force.

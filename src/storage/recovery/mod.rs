@@ -23,7 +23,7 @@ use crate::format::Layout;
 use crate::fs::{File, Fs, is_read_only};
 
 use super::Error;
-use super::LogConfig;
+use super::LogSettings;
 use super::context::LogContext;
 use super::data_dir::EpochHistory;
 use super::data_dir::listing::Listing;
@@ -98,7 +98,7 @@ struct Opening<'o, F: Fs> {
     topic: &'o str,
     partition: u32,
     dir: PathBuf,
-    config: LogConfig,
+    config: LogSettings,
     recovery_point: i64,
     unsure: Unsure,
     /// See [`LogContext::sync_at_once`].

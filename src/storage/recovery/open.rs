@@ -18,7 +18,7 @@ use crate::storage::names::{log_sizes, segment_file};
 use crate::storage::segment::active::{Active, Extent};
 use crate::storage::segment::open_files::{Content, SegmentFile};
 use crate::storage::segment::sparse_index::SparseIndex;
-use crate::storage::{Availability, Error, FsyncPolicy, LogConfig, Until};
+use crate::storage::{Availability, Error, FsyncPolicy, LogConfig, LogSettings, Until};
 
 /// With more that is not synced, a log waits for a restart: the event loop would wait for all of it to be written.
 const REWRITE_BYTES_MAX: u64 = 64 << 20;
@@ -38,6 +38,23 @@ impl<F: Fs> Log<F> {
         topic: &str,
         partition: u32,
         config: LogConfig,
+        start: StartFrom,
+        now_ms: i64,
+    ) -> Result<(Self, OpenReport), Error> {
+        let settings = LogSettings {
+            released: config,
+            ..LogSettings::default()
+        };
+        Self::open_with(context, data_dir, topic, partition, settings, start, now_ms)
+    }
+
+    /// As [`Log::open`], with all settings.
+    pub(crate) fn open_with(
+        context: &Rc<LogContext<F>>,
+        data_dir: &Path,
+        topic: &str,
+        partition: u32,
+        config: LogSettings,
         start: StartFrom,
         now_ms: i64,
     ) -> Result<(Self, OpenReport), Error> {
@@ -74,7 +91,7 @@ impl<F: Fs> Log<F> {
         context: &Rc<LogContext<F>>,
         data_dir: &Path,
         (topic, partition): (&str, u32),
-        config: LogConfig,
+        config: LogSettings,
         cause: &Error,
     ) -> Result<Self, Error> {
         let dir = data_dir.join(format!("{topic}-{partition}"));
@@ -283,7 +300,7 @@ impl<'o, F: Fs> Opening<'o, F> {
         context: &'o LogContext<F>,
         (topic, partition): (&'o str, u32),
         dir: PathBuf,
-        config: LogConfig,
+        config: LogSettings,
         now_ms: i64,
     ) -> Self {
         Self {
