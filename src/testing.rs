@@ -23,7 +23,7 @@ use crate::config::{MAX_BACKLOG_BYTES, MAX_CONNECTIONS};
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::fs::mem::MemFs;
-use crate::net::{self, EventLoop, Limits};
+use crate::net::{self, EventLoop, Limits, ServerOptions};
 use crate::protocol::line;
 #[doc(inline)]
 pub use crate::storage::FsyncPolicy;
@@ -156,8 +156,11 @@ fn serve<F: Fs>(
     };
     let serving = EventLoop::new(broker, listeners, stopped, Box::new(clock), limits)
         .map_err(|e| e.to_string())?
-        .fault_access(FaultAccess::OwnMachine)
-        .schema_writes(cfg!(feature = "schemas"));
+        .with_options(ServerOptions {
+            fault_access: FaultAccess::OwnMachine,
+            has_schema_writes: cfg!(feature = "schemas"),
+            ..ServerOptions::default()
+        });
     // Nobody waits for it any more: then the other end of `stopped` is closed, too.
     let _ = ready.send(address.map_or_else(String::new, |address| address.to_string()));
     serving.run()

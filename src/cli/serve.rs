@@ -22,7 +22,9 @@ use crate::config::{
     MAX_MEMORY_BYTES, MAX_PARTITIONS, MAX_TOPICS, MIN_FREE_BYTES, RETENTION_TOTAL_BYTES,
 };
 use crate::fs::disk::DiskFs;
-use crate::net::{self, Bound, EventLoop, HttpSettings, LISTENERS_MAX, Limits};
+use crate::net::rules::ListenerRules;
+use crate::net::tls::acceptor::Acceptor;
+use crate::net::{self, Bound, EventLoop, HttpSettings, LISTENERS_MAX, Limits, ServerOptions};
 use crate::ordered::SharedSort;
 use crate::protocol::line;
 use crate::storage::FsyncPolicy;
@@ -68,18 +70,6 @@ pub struct Args {
     /// Address to listen on: HOST:PORT (0 for any free port) or unix:PATH; repeat for more
     #[arg(long, value_name = "ADDR", default_value = LISTEN)]
     pub(super) listen: Vec<Address>,
-
-    /// Whether no flag, variable or file has set `listen`.
-    #[arg(skip)]
-    pub(super) has_default_listen: bool,
-
-    /// Whether `max_memory_bytes` is a default that was lowered to fit a memory limit.
-    #[arg(skip)]
-    pub(super) has_fitted_memory: bool,
-
-    /// The fault rules that a temporary broker starts with; `None` for any other broker.
-    #[arg(skip)]
-    pub(super) temporary_faults: Option<Vec<Rule>>,
 
     /// Address that Kafka clients get instead of the one they connected to: HOST:PORT, once for each TCP address of --listen, in their order
     #[arg(long, value_name = "ADDR")]
@@ -201,24 +191,37 @@ impl Args {
         self.backup.prepare(&self.data_dir)
     }
 
-    fn fault_access(&self) -> FaultAccess {
-        match self.temporary_faults {
-            _ if self.allow_faults => FaultAccess::AnyMachine,
-            Some(_) => FaultAccess::OwnMachine,
-            None => FaultAccess::Nobody,
-        }
-    }
-
-    fn add_faults(
+    /// `addresses` are those that the listeners got.
+    fn options(
         &self,
-        broker: &mut Broker<DiskFs>,
-        now: Duration,
-    ) -> Result<Vec<Rc<FaultRule>>, Failure> {
-        let rules = self.temporary_faults.iter().flatten();
-        let added = rules.map(|rule| broker.add_fault(rule.clone(), now));
-        added
-            .collect::<Result<_, _>>()
-            .map_err(|error| Failure::Usage(error.message))
+        extras: &Extras,
+        addresses: &[Address],
+        tls: Acceptor,
+        listener_rules: Vec<(Address, ListenerRules)>,
+    ) -> ServerOptions {
+        ServerOptions {
+            tls,
+            listener_rules,
+            advertised: advertised(&self.advertise, addresses),
+            published_ports: extras.published_ports.clone(),
+            has_control_socket: true,
+            max_connections_per_ip: self.max_connections_per_ip,
+            max_memory_bytes: Some(self.max_memory_bytes),
+            allows_requests_over_budget: extras.has_fitted_memory,
+            http: HttpSettings {
+                has_page: self.page,
+                hosts: self.http_host.clone(),
+            },
+            has_public_metrics: self.public_metrics,
+            has_http_writes: self.http_writes,
+            has_schema_writes: self.schema_writes || self.http_writes,
+            fault_access: match extras.temporary_faults {
+                _ if self.allow_faults => FaultAccess::AnyMachine,
+                Some(_) => FaultAccess::OwnMachine,
+                None => FaultAccess::Nobody,
+            },
+            trace: self.trace.then_some(stderr::trace_line),
+        }
     }
 
     fn settings(&self) -> Settings {
@@ -250,14 +253,34 @@ impl Args {
     }
 }
 
-/// What `--container` adds to the flags.
+/// What the launch decides besides the flags.
 #[derive(Debug, Default)]
-pub(super) struct Container {
+pub(super) struct Extras {
+    /// Whether no flag, variable or file has set `listen`.
+    pub(super) has_default_listen: bool,
+    /// Whether `max_memory_bytes` is a default that was lowered to fit a memory limit.
+    pub(super) has_fitted_memory: bool,
+    /// The fault rules that a temporary broker starts with; `None` for any other broker.
+    pub(super) temporary_faults: Option<Vec<Rule>>,
     /// Printed after the ready line.
     pub(super) banner: String,
     pub(super) published_ports: net::PublishedPorts,
     /// For `status`, the page and the metrics.
     pub(super) volume_warning: Option<String>,
+}
+
+impl Extras {
+    fn add_faults(
+        &self,
+        broker: &mut Broker<DiskFs>,
+        now: Duration,
+    ) -> Result<Vec<Rc<FaultRule>>, Failure> {
+        let rules = self.temporary_faults.iter().flatten();
+        let added = rules.map(|rule| broker.add_fault(rule.clone(), now));
+        added
+            .collect::<Result<_, _>>()
+            .map_err(|error| Failure::Usage(error.message))
+    }
 }
 
 /// Serves until a signal stops it.
@@ -269,13 +292,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check(args, &access)?;
     args.restore_if_empty()?;
     let resolved = access.check(args)?;
-    run_with(
-        args,
-        &access,
-        &resolved.warnings,
-        &Container::default(),
-        &[],
-    )
+    run_with(args, &access, &resolved.warnings, &Extras::default(), &[])
 }
 
 /// Serves with arguments that were checked. Logs `warnings` first. With a `command`,
@@ -284,7 +301,7 @@ pub(super) fn run_with(
     args: &Args,
     access: &Access,
     warnings: &[String],
-    container: &Container,
+    extras: &Extras,
     command: &[OsString],
 ) -> Result<ExitCode, Failure> {
     let level = match command {
@@ -295,7 +312,7 @@ pub(super) fn run_with(
     for warning in warnings {
         log::warn!("{warning}");
     }
-    let result = serve(args, access, container, command);
+    let result = serve(args, access, extras, command);
     stderr::finish_log();
     result
 }
@@ -318,7 +335,7 @@ pub(super) fn check(args: &Args, access: &Access) -> Result<(), Failure> {
 fn serve(
     args: &Args,
     access: &Access,
-    container: &Container,
+    extras: &Extras,
     command: &[OsString],
 ) -> Result<ExitCode, Failure> {
     let inherited_limit = sys::descriptor_limit();
@@ -333,14 +350,14 @@ fn serve(
     });
     let mut broker = broker.map_err(Failure::Failed)?;
     access.apply(args, &mut broker)?;
-    broker.set_volume_warning(container.volume_warning.clone());
+    broker.set_volume_warning(extras.volume_warning.clone());
     for topic in &args.create_topic {
         topic.create(&mut broker, clock.now())?;
     }
-    let faults = args.add_faults(&mut broker, clock.now().mono)?;
+    let faults = extras.add_faults(&mut broker, clock.now().mono)?;
     limits::report(args.max_partitions);
     let addresses: Vec<Address> = listeners.iter().map(Bound::address).collect();
-    add_loopback_aliases(args, &mut listeners);
+    add_loopback_aliases(args, extras, &mut listeners);
     let rules = access.listener_rules(args, &addresses, &mut broker, tls.has_certificate());
     let (supervisor, stop) = if command.is_empty() {
         let stop = signals::catch_stops().map_err(|e| failed("catching signals", e))?;
@@ -349,33 +366,17 @@ fn serve(
         let (supervisor, stop) = Supervisor::start(command, &addresses, inherited_limit)?;
         (Some(supervisor), stop)
     };
-    let advertised = advertised(&args.advertise, &addresses);
-    let page_address = page_address(&addresses, &advertised, &container.published_ports);
+    let options = args.options(extras, &addresses, tls, rules);
+    let page_address = page_address(&addresses, &options.advertised, &options.published_ports);
     let serving = EventLoop::new(broker, listeners, stop, clock, args.limits(max_descriptors))
         .map_err(|e| failed("polling sockets", e))?
-        .tls(tls)
-        .listener_rules(&rules)
-        .max_connections_per_ip(args.max_connections_per_ip)
-        .advertise(advertised)
-        .published_ports(container.published_ports.clone())
-        .control_socket()
-        .trace(args.trace.then_some(stderr::trace_line))
-        .public_metrics(args.public_metrics)
-        .http_writes(args.http_writes)
-        .fault_access(args.fault_access())
-        .schema_writes(args.schema_writes || args.http_writes)
-        .max_memory_bytes(args.max_memory_bytes)
-        .allow_requests_over_budget(args.has_fitted_memory)
-        .http(&HttpSettings {
-            has_page: args.page,
-            hosts: args.http_host.clone(),
-        });
+        .with_options(options);
     limits::check_left(max_descriptors).map_err(Failure::Failed)?;
     let backup = args.backup.start(&args.data_dir);
     let backup = backup.map_err(|e| failed("starting the backup", e))?;
     if supervisor.is_none() {
         log_page_url(args, page_address);
-        announce(addresses, &args.data_dir, &container.banner);
+        announce(addresses, &args.data_dir, &extras.banner);
         systemd::notify_ready();
     }
     serving.run().map_err(Failure::Failed)?;
@@ -393,9 +394,9 @@ fn raise_descriptor_limit() -> u64 {
 }
 
 /// Makes the default listener, and each one on `localhost`, reachable through both IPv4 and IPv6.
-fn add_loopback_aliases(args: &Args, listeners: &mut Vec<Bound>) {
+fn add_loopback_aliases(args: &Args, extras: &Extras, listeners: &mut Vec<Bound>) {
     let is_localhost =
-        |given: &Address| args.has_default_listen || given.to_string().starts_with("localhost:");
+        |given: &Address| extras.has_default_listen || given.to_string().starts_with("localhost:");
     let named = args
         .listen
         .iter()

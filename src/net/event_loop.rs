@@ -8,9 +8,7 @@ use std::time::Duration;
 use mio::net::UnixStream;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::addr::Address;
 use crate::api::Now;
-use crate::api::faults::FaultAccess;
 use crate::broker::Broker;
 use crate::clock::{Clock, earliest};
 use crate::fs::Fs;
@@ -19,10 +17,9 @@ use crate::session::http::HttpSettings;
 use super::bind::Bound;
 use super::control::{self, ControlSocket};
 use super::listener::{LISTENERS_MAX, Listener};
-use super::rules::ListenerRules;
+use super::options::ServerOptions;
 use super::server::{Limits, Server};
 use super::socket::Socket;
-use super::tls::acceptor::Acceptor;
 
 /// How many events one poll gives at most.
 const EVENTS_PER_POLL: usize = 1024;
@@ -89,12 +86,6 @@ impl<F: Fs> EventLoop<F> {
         self
     }
 
-    /// Gives Kafka clients that come through these ports of a container's host the address that they used there.
-    pub(crate) fn published_ports(mut self, ports: super::PublishedPorts) -> Self {
-        self.server.shared.kafka.published_ports = ports;
-        self
-    }
-
     /// Sets `--max-memory-bytes`: the memory for the requests and responses of all connections together.
     #[must_use]
     pub fn max_memory_bytes(mut self, bytes: u64) -> Self {
@@ -107,16 +98,7 @@ impl<F: Fs> EventLoop<F> {
         self
     }
 
-    /// Accepts Kafka requests that exceed their share of [`Self::max_memory_bytes`], one at a time. Must be called after that.
-    pub(crate) fn allow_requests_over_budget(mut self, is_allowed: bool) -> Self {
-        if is_allowed {
-            self.server.shared.kafka.frame_bytes_max = None;
-        }
-        self
-    }
-
-    /// Opens the control socket, for commands with `--data-dir`.
-    pub(crate) fn control_socket(mut self) -> Self {
+    fn open_control_socket(&mut self) {
         let opened =
             control::listen(&self.server.broker.settings().data_dir).and_then(|mut listener| {
                 self.poll
@@ -125,36 +107,6 @@ impl<F: Fs> EventLoop<F> {
                 Ok(listener)
             });
         self.control = opened.inspect_err(|error| log::warn!("no control socket: {error}; `users` and `acls` need --connect while this broker runs")).ok();
-        self
-    }
-
-    pub(crate) fn public_metrics(mut self, is_public: bool) -> Self {
-        self.server.shared.http.has_public_metrics = is_public;
-        self
-    }
-
-    /// Lets the HTTP API change things.
-    pub(crate) fn http_writes(mut self, has_writes: bool) -> Self {
-        self.server.shared.http.has_writes = has_writes;
-        self
-    }
-
-    pub(crate) fn fault_access(mut self, access: FaultAccess) -> Self {
-        self.server.shared.http.faults = access;
-        self
-    }
-
-    /// `--trace`: passes each request's line to `print`, as text and as JSON. The loop must run on this thread.
-    pub(crate) fn trace(mut self, print: Option<fn(&str, &[u8])>) -> Self {
-        self.server.shared.traces.print_with(print);
-        self
-    }
-
-    /// Lets HTTP requests change the schema registry, and protects its topic.
-    pub(crate) fn schema_writes(mut self, has_writes: bool) -> Self {
-        self.server.shared.http.has_schema_writes = has_writes;
-        self.server.broker.reserve_schemas(has_writes);
-        self
     }
 
     /// Sets what is served over HTTP. Without this, the page is.
@@ -164,24 +116,35 @@ impl<F: Fs> EventLoop<F> {
         self
     }
 
-    pub(crate) fn tls(mut self, acceptor: Acceptor) -> Self {
-        self.server.tls = acceptor;
-        self
-    }
-
-    /// Takes the rules of each listener, by its bound address.
-    pub(crate) fn listener_rules(mut self, rules: &[(Address, ListenerRules)]) -> Self {
+    /// Applies all options. The loop must then run on this thread.
+    pub(crate) fn with_options(mut self, options: ServerOptions) -> Self {
+        if options.has_control_socket {
+            self.open_control_socket();
+        }
         if let Some(listener) = &mut self.listener {
-            for (address, rules) in rules {
+            for (address, rules) in &options.listener_rules {
                 listener.set_rules(address, *rules);
             }
         }
-        self
-    }
-
-    pub(crate) fn max_connections_per_ip(mut self, limit: Option<u32>) -> Self {
-        self.server.max_connections_per_ip = limit;
-        self
+        if let Some(bytes) = options.max_memory_bytes {
+            self = self.max_memory_bytes(bytes);
+        }
+        self.server.tls = options.tls;
+        self.server.max_connections_per_ip = options.max_connections_per_ip;
+        self.server
+            .broker
+            .reserve_schemas(options.has_schema_writes);
+        let shared = &mut self.server.shared;
+        if options.allows_requests_over_budget {
+            shared.kafka.frame_bytes_max = None;
+        }
+        shared.kafka.published_ports = options.published_ports;
+        shared.traces.print_with(options.trace);
+        shared.http.has_public_metrics = options.has_public_metrics;
+        shared.http.has_writes = options.has_http_writes;
+        shared.http.has_schema_writes = options.has_schema_writes;
+        shared.http.faults = options.fault_access;
+        self.advertise(options.advertised).http(&options.http)
     }
 
     /// Serves until it is stopped; then flushes, sends what is owed for a bounded time, and closes the broker.

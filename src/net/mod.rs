@@ -12,6 +12,7 @@ pub(crate) mod control;
 mod event_loop;
 mod listener;
 mod memory;
+mod options;
 mod refused;
 pub(crate) mod rules;
 pub(crate) mod server;
@@ -29,6 +30,7 @@ pub(crate) use crate::session::kafka::PublishedPorts;
 pub use bind::{Bound, bind, bind_all};
 pub use event_loop::EventLoop;
 pub use listener::LISTENERS_MAX;
+pub(crate) use options::ServerOptions;
 pub use server::Limits;
 
 /// How many bytes a connection reads in one turn, about: a millisecond of work, so that other connections wait little, and as many records of 100

@@ -155,8 +155,7 @@ fn start(launch: &Launch, matches: &ArgMatches, command: &[OsString]) -> Result<
         .map_err(Failure::Usage)?;
     let access = access::settle(&found, launch.container, &mut plan);
     memory::fit_defaults(&mut plan).map_err(Failure::Failed)?;
-    let mut args = checked_args(&plan, &access)?;
-    args.temporary_faults = is_temporary.then(|| launch.faults.clone());
+    let args = checked_args(&plan, &access)?;
     listeners::check_overlap(plan.flag("listen")).map_err(Failure::Failed)?;
     if is_temporary && args.fsync == FsyncPolicy::Never {
         // Topics and settings are synced under every policy, which delays each test on a busy disk.
@@ -195,7 +194,12 @@ fn start(launch: &Launch, matches: &ArgMatches, command: &[OsString]) -> Result<
     if launch.check {
         return print(&plan, &resolved).map(|()| ExitCode::SUCCESS);
     }
-    let mut extras = serve::Container::default();
+    let mut extras = serve::Extras {
+        has_default_listen: plan.flag("listen").is_empty(),
+        has_fitted_memory: plan.rank("max-memory-bytes") == Some(Rank::Image),
+        temporary_faults: is_temporary.then(|| launch.faults.clone()),
+        ..serve::Extras::default()
+    };
     if launch.container {
         container::prepare(&data_dir, &mut plan.warnings)?;
         extras.banner = container::banner(&plan);
@@ -209,9 +213,7 @@ fn start(launch: &Launch, matches: &ArgMatches, command: &[OsString]) -> Result<
 fn checked_args(plan: &Plan, access: &Access) -> Result<serve::Args, Failure> {
     let mut reasons = plan.refusals.clone();
     match parse(plan) {
-        Ok(mut args) => {
-            args.has_default_listen = plan.flag("listen").is_empty();
-            args.has_fitted_memory = plan.rank("max-memory-bytes") == Some(Rank::Image);
+        Ok(args) => {
             let checked = serve::check(&args, access);
             if reasons.is_empty() {
                 // The directory is checked later, because a backup may yet fill it.
