@@ -75,7 +75,7 @@ pub struct Args {
     #[arg(long, value_name = "ADDR")]
     advertise: Vec<Address>,
 
-    /// Whether the broker serves its page and API to browsers; /health and /metrics are always served
+    /// Whether the broker serves its page, its HTTP API and the schema registry; /health and /metrics are always served
     #[arg(long, value_name = "on|off", default_value = "on", value_parser = on_or_off, action = clap::ArgAction::Set)]
     page: bool,
 
