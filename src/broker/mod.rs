@@ -203,7 +203,7 @@ impl<F: Fs> Broker<F> {
             Request::Committed { group, target } => self.committed(group, target).map(reply),
             Request::Forget(group) => self.forget_group(group, now).map(done),
             Request::Groups => Ok(reply(Response::Groups(self.all_groups()))),
-            Request::Stats => Ok(reply(self.stats(now))),
+            Request::Stats => Ok(reply(self.stats(self.groups.group_count(), now))),
             Request::Stop => {
                 self.stop(connection);
                 Ok(reply(Response::Done))

@@ -146,7 +146,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// STATS.
-    pub(super) fn stats(&mut self, now: Now) -> Response {
+    pub(super) fn stats(&mut self, group_count: usize, now: Now) -> Response {
         let is_ready = self.store.check_health(now).is_ok();
         let (store, stats) = (&self.store, &self.store.stats);
         let uptime = now.mono.saturating_sub(stats.started.mono);
@@ -166,7 +166,7 @@ impl<F: Fs> Broker<F> {
             ("connections", stats.connections),
             ("topics", small(store.topics.len())),
             ("partitions", u64::from(store.partitions.len())),
-            ("groups", small(self.groups.group_count())),
+            ("groups", small(group_count)),
             ("records_in_total", stats.traffic.records_in),
             ("bytes_in_total", stats.traffic.bytes_in),
             ("records_out_total", stats.traffic.records_out),

@@ -118,18 +118,28 @@ export async function persist(/** @type {() => Promise<any>} */ task, /** @type 
   }
 }
 
-/** Runs `task` again and again, `pause` ms apart, while the page can be seen. `notice` shows why the broker refuses. */
+/** A slow poll, such as that of 100,000 groups, pauses for this multiple of its duration, up to `PAUSE_MAX` ms. */
+const PAUSE_FACTOR = 10;
+const PAUSE_MAX = 20000;
+
+/** Runs `task` again and again, at least `pause` ms apart, while the page can be seen. `notice` shows why the broker refuses. */
 export async function poll(signal, pause, notice, task) {
+  let previous = 0;
   while (!signal.aborted) {
+    const start = performance.now();
+    let duration = 0;
     try {
       await task();
+      duration = performance.now() - start;
       notice?.say(null);
     } catch (error) {
       if (signal.aborted) return;
       if (error instanceof Refusal) notice?.say(error.message);
       else if (!(error instanceof Offline)) throw error;
     }
-    await sleep(pause);
+    // One slow response does not delay the next poll.
+    await sleep(Math.max(pause, Math.min(PAUSE_FACTOR * Math.min(duration, previous), PAUSE_MAX)));
+    previous = duration;
     await seen(signal);
   }
 }

@@ -123,7 +123,7 @@ function checkProxy(/** @type {{advertised: string, tls: boolean}} */ { advertis
 }
 
 poll(new AbortController().signal, 2000, null, async () => {
-  broker.info = await get(['broker'], { history: DETAIL.band });
+  broker.info = await get(['broker'], { history: DETAIL.band, groups: 'estimate' });
   checkProxy(broker.info);
   filtered.hidden = !broker.info.filtered;
   const messages = (broker.info.warnings ?? []).map((warning) => `Warning: ${warning.message}.`);

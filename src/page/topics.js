@@ -4,7 +4,7 @@ import { get, poll } from './api.js';
 import { attention } from './attention.js';
 import { DETAIL, currentRates, rateLines, trafficBand } from './chart.js';
 import { commandLine, h, miniBroker, netcat, notice, put, search } from './dom.js';
-import { ago, count, isInternal, many, rate, size, span, toTopic } from './format.js';
+import { ago, compact, count, isInternal, many, rate, size, span, toTopic } from './format.js';
 import { barred, charted, keyed, table } from './list.js';
 import { createForm } from './topic_forms.js';
 
@@ -26,7 +26,7 @@ const topicTable = (broker, signal) => table(signal, 'Topics', 'topic', {
   'Out/s': keyed(({ history }) => currentRates(history)[1], rate),
   'Last hour': charted(({ history }) => rateLines(history)),
   Partitions: keyed(({ partitions }) => partitions, count),
-  Groups: keyed(({ groups }) => groups, (groups) => groups || ''),
+  Groups: keyed(({ groups }) => groups, (groups, { isEstimate }) => (groups ? `${compact(groups)}${isEstimate ? '+' : ''}` : '')),
 }, ({ name }) => toTopic(name), tag);
 
 /** The first thing that somebody with an empty broker needs. */
@@ -92,8 +92,8 @@ export function topics({ main, broker, warnings, query, signal }) {
   // One page of names each time: a broker with many topics is asked no more often than one with few.
   poll(signal, 2000, says, async () => {
     do {
-      const answer = await get(['topics'], { after, limit: PAGE, history: DETAIL.row }, signal);
-      for (const item of answer.topics) known.set(item.name, { ...item, round });
+      const answer = await get(['topics'], { after, limit: PAGE, history: DETAIL.row, groups: 'estimate' }, signal);
+      for (const item of answer.topics) known.set(item.name, { ...item, round, isEstimate: answer.groups_estimated });
       after = answer.next;
       if (after === null) {
         for (const [name, item] of known) if (item.round !== round) known.delete(name);

@@ -4,6 +4,7 @@
 //! private to `gate.rs`, so an operation in any other file here gets the broker only by naming the permission that it needs.
 
 mod diagnosis;
+mod estimates;
 mod faults;
 mod gate;
 mod groups;

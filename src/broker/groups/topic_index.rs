@@ -28,6 +28,10 @@ impl<G: Ord + Clone> TopicIndex<G> {
         self.0.remove(topic).unwrap_or_default()
     }
 
+    pub(super) fn count(&self, topic: &str) -> usize {
+        self.0.get(topic).map_or(0, BTreeSet::len)
+    }
+
     pub(super) fn groups_in(&self, topic: &str) -> BTreeSet<G> {
         self.0.get(topic).cloned().unwrap_or_default()
     }

@@ -10,6 +10,9 @@ use crate::api::{GroupKind, GroupMember, GroupState, GroupSummary, RequestError,
 use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
 
+/// The most groups that an estimate visits.
+const EXACT_COUNT_MAX: usize = 1000;
+
 /// The membership of one group.
 pub(in crate::broker) trait GroupView<'a> {
     fn summary(&self) -> GroupSummary<'a>;
@@ -202,6 +205,17 @@ impl Groups {
                 .chain(queues.map(str::as_bytes))
                 .filter(|id| self.is_unknown(id))
                 .count()
+    }
+
+    /// Whether there are too many groups to visit for each poll.
+    pub(in crate::broker) fn is_large(&self) -> bool {
+        self.group_ids(b"").nth(EXACT_COUNT_MAX).is_some()
+    }
+
+    /// Exact up to [`EXACT_COUNT_MAX`] groups, and a lower bound beyond that.
+    pub(in crate::broker) fn estimated_group_count(&self) -> usize {
+        let visited = self.group_ids(b"").take(EXACT_COUNT_MAX).count();
+        visited.max(self.committed.len())
     }
 
     /// When a Kafka client times out next, or a membership change is to be written.

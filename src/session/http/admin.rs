@@ -40,7 +40,8 @@ pub(super) fn broker<F: Fs>(
     query: Query<'_>,
     context: &mut Context<'_, F>,
 ) -> Result<Vec<u8>, Fault> {
-    let [intervals] = parameters::named(query, ["history"])?;
+    let [intervals, groups] = parameters::named(query, ["history", "groups"])?;
+    let is_estimate = parameters::allows_estimate(groups.as_deref())?;
     let intervals = history::parse(intervals)?;
     let (caller, client, now) = (&mut context.caller, &context.client, context.now);
     let advertised = context.shared.kafka.address_for(
@@ -49,7 +50,13 @@ pub(super) fn broker<F: Fs>(
         client.tls.as_deref(),
     );
     let may_see_stats = caller.may(Operation::Describe, Resource::Cluster);
-    let stats = may_see_stats.then(|| caller.execute(&Request::Stats));
+    let stats = may_see_stats.then(|| {
+        if is_estimate {
+            caller.estimated_stats()
+        } else {
+            caller.execute(&Request::Stats)
+        }
+    });
     let stats = stats.transpose()?;
     let health = caller.check_health();
     let mut kinds = ResourceType::all().filter(|&kind| kind != ResourceType::Cluster);

@@ -68,6 +68,18 @@ pub(super) fn number<T: FromStr + PartialOrd + Display>(
     })
 }
 
+/// Whether the parameter `groups` allows estimated group counts.
+pub(super) fn allows_estimate(value: Option<&[u8]>) -> Result<bool, Fault> {
+    match value {
+        None | Some(b"exact") => Ok(false),
+        Some(b"estimate") => Ok(true),
+        Some(other) => Err(Fault::bad(format!(
+            "groups '{}' is not valid; use exact or estimate",
+            quoted(other)
+        ))),
+    }
+}
+
 /// The first value of a parameter.
 pub(super) fn find<'a>(query: Query<'a>, wanted: &str) -> Value<'a> {
     let found = query

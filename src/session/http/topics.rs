@@ -24,12 +24,15 @@ const TOPICS_MAX: u64 = 1000;
 
 /// `/api/topics`.
 pub(super) fn list<F: Fs>(query: Query<'_>, context: &mut Context<'_, F>) -> Started<F> {
-    let [after, limit, intervals] = parameters::named(query, ["after", "limit", "history"])?;
+    let [after, limit, intervals, counting] =
+        parameters::named(query, ["after", "limit", "history", "groups"])?;
+    let is_estimate =
+        parameters::allows_estimate(counting.as_deref())? && context.caller.has_many_groups();
     let intervals = history::parse(intervals)?;
     let mut left = parameters::number("limit", limit, 1..=TOPICS_MAX)?.unwrap_or(TOPICS_MAX);
     let mut after = after.map(Cow::into_owned);
-    let mut groups: HashMap<String, u64> = HashMap::new();
-    let (mut last_group, mut are_counted): (Option<Rc<[u8]>>, _) = (None, false);
+    let mut groups: HashMap<String, usize> = HashMap::new();
+    let (mut last_group, mut are_counted): (Option<Rc<[u8]>>, _) = (None, is_estimate);
     let start = begin_list("topics", |_| {});
     Ok(context.in_pieces(JSON, start, move |caller, piece| {
         // The groups of each topic are counted first, because a topic does not know them.
@@ -50,7 +53,11 @@ pub(super) fn list<F: Fs>(query: Query<'_>, context: &mut Context<'_, F>) -> Sta
             let Some(topic) = caller.topic_after(after.as_deref()) else {
                 break;
             };
-            let groups = groups.get(&topic.info.name).copied().unwrap_or(0);
+            let groups = if is_estimate {
+                caller.estimated_groups_in(&topic.info.name)
+            } else {
+                Some(groups.get(&topic.info.name).copied().unwrap_or(0))
+            };
             piece.row(|row| {
                 write_topic(&topic, groups, row);
                 write_activity(&topic.info.name, intervals, caller, row);
@@ -63,13 +70,16 @@ pub(super) fn list<F: Fs>(query: Query<'_>, context: &mut Context<'_, F>) -> Sta
         let next = after.as_deref().filter(|_| has_more);
         piece.end(|list| {
             list.some_text("next", next.map(String::from_utf8_lossy).as_deref());
+            if is_estimate {
+                list.flag("groups_estimated", true);
+            }
             mark_filtered(&[ResourceType::Topic, ResourceType::Group], caller, list);
         });
         Ok(())
     }))
 }
 
-fn write_topic(topic: &TopicSummary, groups: u64, row: &mut Object<'_>) {
+fn write_topic(topic: &TopicSummary, groups: Option<usize>, row: &mut Object<'_>) {
     row.text("name", &topic.info.name)
         .number("partitions", topic.info.partitions)
         .number("records", topic.info.records)
@@ -77,7 +87,7 @@ fn write_topic(topic: &TopicSummary, groups: u64, row: &mut Object<'_>) {
     write_traffic(&topic.traffic, row);
     row.text("cleanup_policy", topic.cleanup_policy)
         .text("health", topic.health.word())
-        .number("groups", groups);
+        .some_number("groups", groups);
 }
 
 fn write_activity<F: Fs>(

@@ -227,6 +227,31 @@ fn the_broker_shows_what_it_is() {
 }
 
 #[test]
+fn group_counts_are_estimated_only_on_request_and_beyond_a_thousand_groups() {
+    let server = Thread::in_memory(FsyncPolicy::Never);
+    let (mut client, mut member) = (server.client(), server.client());
+    client.send("CREATE orders\n");
+    assert_eq!(client.line(), "OK");
+    member.send("CONSUME uncommitted orders from=earliest\n");
+    assert!(member.line().starts_with("OK"));
+    for (new_groups, exact) in [(0..999, 1000), (999..1000, 1001)] {
+        for n in new_groups.clone() {
+            client.send(format!("COMMIT job-{n} orders 0\n"));
+        }
+        for _ in new_groups {
+            assert_eq!(client.line(), "OK");
+        }
+        for (query, count) in [("", exact), ("groups=estimate", 1000)] {
+            let list = json(server.address, &format!("/api/topics?after=a&{query}"));
+            assert_eq!(list["topics"][0]["groups"], count);
+            assert_eq!(list.get("groups_estimated").is_some(), count != exact);
+            let broker = json(server.address, &format!("/api/broker?{query}"));
+            assert_eq!(broker["stats"]["groups"], count);
+        }
+    }
+}
+
+#[test]
 fn a_long_list_of_topics_comes_whole_in_pieces_and_in_pages() {
     let server = Thread::in_memory(FsyncPolicy::Never);
     let mut client = server.client();
@@ -265,6 +290,7 @@ fn a_long_list_of_topics_comes_whole_in_pieces_and_in_pages() {
         "limit=x",
         "limit=1&limit=1",
         "first=1",
+        "groups=some",
     ] {
         let (status, code, _) = refusal(server.address, &format!("/api/topics?{bad}"));
         assert_eq!((status, &*code), (400, "BAD_ARGUMENT"), "{bad}");

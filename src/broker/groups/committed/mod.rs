@@ -110,6 +110,10 @@ impl Committed {
         self.groups.len()
     }
 
+    pub(in crate::broker) fn group_count_in(&self, topic: &str) -> usize {
+        self.by_topic.count(topic)
+    }
+
     /// Whether a group has offsets.
     pub(in crate::broker) fn has_group(&self, group: &[u8]) -> bool {
         self.groups.contains_key(group)

@@ -200,6 +200,10 @@ impl Shares {
             .map(|name| &**name)
     }
 
+    pub(in crate::broker) fn group_count_in(&self, topic: &str) -> usize {
+        self.by_topic.count(topic)
+    }
+
     pub(in crate::broker) fn groups_in(&self, topic: &str) -> BTreeSet<Rc<str>> {
         self.by_topic.groups_in(topic)
     }
