@@ -70,6 +70,8 @@ pub mod fs;
 #[doc(hidden)]
 pub mod json;
 #[cfg(feature = "cli")]
+mod kafka_client;
+#[cfg(feature = "cli")]
 mod mirror;
 #[doc(hidden)]
 pub mod murmur2;

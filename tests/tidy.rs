@@ -53,14 +53,23 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "page", "protocol", "record", "registry", "schema", "search", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
-    ("mirror", &["addr", "api", "auth", "broker", "client", "format", "protocol", "record"]),
+    ("kafka_client", &["addr", "api", "auth", "client", "protocol"]),
+    ("mirror", &["api", "auth", "broker", "format", "kafka_client", "protocol", "record"]),
     ("testing", &["addr", "api", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
     ("backup", &["api", "auth", "broker", "clock", "dump", "entropy", "format", "fs", "record", "storage", "sys", "text", "timeout", "tls"]),
-    ("cli", &["addr", "api", "auth", "backup", "broker", "client", "clock", "config", "dump", "entropy", "format", "fs", "json", "mirror", "murmur2", "net", "properties", "protocol", "record", "schema", "search", "storage", "sys", "testing", "text", "timeout", "timestamp", "tls"]),
+    ("cli", &["addr", "api", "auth", "backup", "broker", "client", "clock", "config", "dump", "entropy", "format", "fs", "json", "kafka_client", "mirror", "murmur2", "net", "properties", "protocol", "record", "schema", "search", "storage", "sys", "testing", "text", "timeout", "timestamp", "tls"]),
 ];
 
 /// Where a clock may be read: the edge, and the clients' side. Everything else is handed the time as a value.
-const CLOCK_READERS: &[&str] = &["clock", "net", "backup", "cli", "client", "mirror"];
+const CLOCK_READERS: &[&str] = &[
+    "clock",
+    "net",
+    "backup",
+    "cli",
+    "client",
+    "kafka_client",
+    "mirror",
+];
 
 /// Where threads may be: what is no part of the broker. A shell waits on a terminal and a socket at once, a producer writes while it
 /// reads, and a test has its broker beside it.

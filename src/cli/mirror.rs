@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use super::failure::{Failure, failed};
 use super::online::{self, Progress, Rows};
-use crate::mirror::{self, Bootstrap, Options, Report};
+use crate::kafka_client::{self, Bootstrap};
+use crate::mirror::{self, Options, Report};
 
 /// Copy topics to or from a Kafka cluster or another mini-broker
 ///
@@ -131,7 +132,7 @@ fn exit_code(report: &Report, failure: &str) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn copy(options: &Options) -> Result<Report, mirror::Error> {
+fn copy(options: &Options) -> Result<Report, kafka_client::Error> {
     let mut bar = None;
     mirror::copy(options, &mut |left| {
         let (total, bar) =

@@ -8,12 +8,11 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
-use super::cluster::Partition;
-use super::error::{Error, Refusal, Result};
 use super::offset_map::OffsetMap;
 use crate::format::DecodeError;
 use crate::format::batch::{self, BatchBuilder, BatchHead, UNPACKED_BYTES_MAX};
 use crate::format::compression::Codec;
+use crate::kafka_client::{Error, Partition, Refusal, Result};
 use crate::ordered::SharedSort;
 use crate::protocol::wire::messages::produce_fetch::FetchPartitionResult;
 use crate::record::{NO_TIMESTAMP, Record, TxnOutcome};

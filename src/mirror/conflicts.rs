@@ -1,12 +1,11 @@
 //! Replaces an interrupted write that cannot be repeated, and finds out whether the target has stored that write or its replacement.
 
-use super::Session;
 use super::batches::{Batch, Fetched, Limits};
-use super::cluster::TARGET;
-use super::error::{Error, Result};
 use super::offset_map::OffsetMap;
 use super::placement::{InFlight, Placement, Role};
 use super::reader::Reader;
+use super::{Session, TARGET};
+use crate::kafka_client::{Error, Result};
 
 /// The records that one round writes to a partition.
 pub(super) struct Write {

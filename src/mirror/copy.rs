@@ -7,16 +7,16 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::batches::{Fetched, Limits};
-use super::cluster::{Cluster, Partition, TARGET};
 use super::conflicts::Write;
-use super::error::{Cause, Error, Failures, Refusal, Result};
 use super::offset_map::OffsetMap;
 use super::placement::{History, InFlight, Placement, Producer, Role};
-use super::requests::{Bound, FETCH_BYTES, request_bytes};
 use super::state::State;
 use super::topics::{TopicPlan, foreign_records};
-use super::{Session, wall_ms};
+use super::{Session, TARGET, wall_ms};
 use crate::format::batch::BatchHead;
+use crate::kafka_client::{
+    Bound, Cause, Cluster, Error, FETCH_BYTES, Failures, Partition, Refusal, Result, request_bytes,
+};
 use crate::ordered::{SharedSort, SortedPairs};
 use crate::protocol::wire::Uuid;
 

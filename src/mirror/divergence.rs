@@ -4,15 +4,13 @@
 
 use std::collections::HashMap;
 
-use super::Session;
 use super::batches::{Digest, Fetched};
-use super::cluster::{Cluster, Partition, SOURCE, TARGET};
 use super::copy::{Cursor, offsets_text};
-use super::error::{Error, Failures, Result};
 use super::placement::{History, LastRead, Placement};
 use super::reader::Reader;
-use super::requests::{Bound, FETCH_BYTES};
 use super::topics::foreign_records;
+use super::{SOURCE, Session, TARGET};
+use crate::kafka_client::{Bound, Cluster, Error, FETCH_BYTES, Failures, Partition, Result};
 use crate::ordered::SortedPairs;
 
 /// The first attempt reads this much of each partition, so that one response covers many.

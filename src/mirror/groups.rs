@@ -2,19 +2,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::cluster::{Cluster, Partition, SOURCE};
-use super::connection::Connection;
-use super::error::{Error, Result, check};
 use super::journal::{Key, Value};
-use super::requests::Bound;
-use super::{STATE_PREFIX, Session};
+use super::{SOURCE, STATE_PREFIX, Session};
+use crate::kafka_client::{Bound, Cluster, Commit, Connection, Error, Partition, Result, check};
 use crate::ordered::CollectTree;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
-use crate::protocol::wire::messages::groups::ListGroupsRequest;
-use crate::protocol::wire::messages::offsets::{
-    OffsetCommitPartition, OffsetCommitRequest, OffsetFetchRequest,
-};
 use crate::protocol::wire::messages::share_groups::{
     DescribeShareGroupOffsetsRequest, OffsetsQuery,
 };
@@ -233,9 +226,7 @@ impl Cluster {
         let action = format!("list the groups of {}", self.side);
         let mut groups = BTreeMap::new();
         for node in self.nodes.clone().into_keys() {
-            let response = self.node(node)?.call(&ListGroupsRequest::default())?;
-            check(response.error_code, None, &action)?;
-            for group in response.groups {
+            for group in self.node(node)?.list_groups(&[], &action)? {
                 let kind = match (group.protocol_type, group.group_state) {
                     ("share", _) => GroupKind::Share,
                     (_, "" | "Empty" | "Dead") => GroupKind::Empty,
@@ -266,26 +257,11 @@ impl Cluster {
 
     fn committed(&mut self, group: &str) -> Result<Commits> {
         let action = format!("read the offsets of group {group:?} on {}", self.side);
-        let request = OffsetFetchRequest {
-            group_id: group,
-            topics: None,
-            ..Default::default()
-        };
-        let response = self.coordinator(group)?.call_up_to(&request, 7)?;
-        // The group may have been deleted since it was listed.
-        if response.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
-            check(response.error_code, None, &action)?;
-        }
         let mut commits = Commits::new();
-        for topic in response.topics {
-            for result in topic.partitions {
-                check(result.error_code, None, &action)?;
-                if result.committed_offset >= 0 {
-                    let partition = Partition::new(topic.name, result.partition_index);
-                    let metadata = result.metadata.unwrap_or_default().to_owned();
-                    commits.insert(partition, (result.committed_offset, metadata));
-                }
-            }
+        for commit in self.coordinator(group)?.committed(group, &action)? {
+            let partition = Partition::new(commit.topic, commit.partition);
+            let metadata = commit.metadata.unwrap_or_default().to_owned();
+            commits.insert(partition, (commit.offset, metadata));
         }
         Ok(commits)
     }
@@ -316,35 +292,18 @@ impl Cluster {
     /// Returns false if the group has members.
     fn commit(&mut self, group: &str, commits: &Commits) -> Result<bool> {
         let action = format!("commit offsets of group {group:?} on {}", self.side);
-        let mut request = OffsetCommitRequest {
-            group_id: group,
-            ..Default::default()
-        };
-        for (partition, (offset, metadata)) in commits {
-            let name = &*partition.topic;
-            let topic = request.topics.pop_if(|last| last.name == name);
-            let mut topic = topic.unwrap_or_default();
-            topic.name = name;
-            topic.partitions.push(OffsetCommitPartition {
-                partition_index: partition.index,
-                committed_offset: *offset,
-                committed_metadata: Some(metadata),
-                ..Default::default()
-            });
-            request.topics.push(topic);
+        let commits = commits.iter().map(|(p, (offset, metadata))| Commit {
+            topic: &p.topic,
+            partition: p.index,
+            offset: *offset,
+            metadata: Some(metadata),
+        });
+        let coordinator = self.coordinator(group)?;
+        match coordinator.commit(group, None, commits.collect())? {
+            ErrorCode::UNKNOWN_MEMBER_ID
+            | ErrorCode::ILLEGAL_GENERATION
+            | ErrorCode::REBALANCE_IN_PROGRESS => Ok(false),
+            code => check(code, None, action).map(|()| true),
         }
-        let response = self.coordinator(group)?.call_up_to(&request, 9)?;
-        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            if matches!(
-                result.error_code,
-                ErrorCode::UNKNOWN_MEMBER_ID
-                    | ErrorCode::ILLEGAL_GENERATION
-                    | ErrorCode::REBALANCE_IN_PROGRESS
-            ) {
-                return Ok(false);
-            }
-            check(result.error_code, None, &action)?;
-        }
-        Ok(true)
     }
 }

@@ -6,11 +6,9 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::batches::{Fetched, Limits, Packer};
-use super::cluster::{Cluster, Partition};
-use super::error::{Error, Result};
 use super::offset_map::OffsetMap;
 use super::placement::{History, Placement, Producer};
-use super::requests::{Bound, FETCH_BYTES};
+use crate::kafka_client::{Bound, Cluster, Error, FETCH_BYTES, Partition, Result};
 use crate::protocol::wire::Uuid;
 use crate::record::Record;
 

@@ -21,19 +21,15 @@
 #![forbid(unsafe_code)]
 
 mod batches;
-mod cluster;
 mod conflicts;
-mod connection;
 mod copy;
 mod divergence;
-mod error;
 mod groups;
 mod journal;
 mod offset_map;
 mod origins;
 mod placement;
 mod reader;
-mod requests;
 mod settings;
 mod state;
 mod topics;
@@ -41,15 +37,13 @@ mod topics;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-pub(crate) use cluster::{Cluster, Topic};
-use cluster::{Partition, SOURCE, TARGET};
-pub(crate) use connection::{Bootstrap, Connection};
-use error::Result;
-pub(crate) use error::{Error, check};
+use crate::kafka_client::{Bootstrap, Cluster, Error, Partition, Result};
 use journal::Journal;
 use state::State;
 use topics::TopicPlan;
 
+const SOURCE: &str = "the source";
+const TARGET: &str = "the target";
 /// With the mirror's name, this is the journal's topic on the target and the group on the source.
 const STATE_PREFIX: &str = crate::api::MIRROR_STATE_PREFIX;
 /// Without `follow`, a longer outage is a failure.

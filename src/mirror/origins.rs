@@ -3,11 +3,10 @@
 //! Every mirror lists its copies in its journal before it creates them, each with the topic ids of its ancestors.
 //! Names and cluster ids are chosen by people and prove nothing.
 
-use super::cluster::SOURCE;
-use super::error::{Error, Failures, Result};
 use super::journal::{Journal, Key, Origin, Value};
 use super::topics::TopicPlan;
-use super::{STATE_PREFIX, Session};
+use super::{SOURCE, STATE_PREFIX, Session};
+use crate::kafka_client::{Error, Failures, Result};
 use crate::ordered::SortedPairs;
 use crate::protocol::wire::Uuid;
 

@@ -6,10 +6,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::batches::{Batch, Digest};
-use super::cluster::Cluster;
-use super::error::{Result, check};
 use super::offset_map::OffsetMap;
 use crate::format::batch;
+use crate::kafka_client::{Cluster, Result, check};
 use crate::protocol::wire::Uuid;
 use crate::protocol::wire::messages::produce_fetch::InitProducerIdRequest;
 use crate::record::ProducerEpoch;

@@ -4,9 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::batches::{Digest, Fetched};
-use super::cluster::{Cluster, Partition};
-use super::error::Result;
-use super::requests::{Bound, FETCH_BYTES};
+use crate::kafka_client::{Bound, Cluster, FETCH_BYTES, Partition, Result};
 
 pub(super) struct Reader<'a> {
     pub(super) cluster: &'a mut Cluster,

@@ -8,14 +8,9 @@ use std::fmt;
 use std::ops::Range;
 
 use super::batches::Limits;
-use super::cluster::Cluster;
-use super::error::{Error, Failures, Refusal, Result, check};
 use crate::broker::configs::deleting_names;
+use crate::kafka_client::{Cluster, Error, Failures, Refusal, Result, check};
 use crate::ordered::CollectTree;
-use crate::protocol::wire::messages::configs::{
-    ConfigChange, DescribeConfigsRequest, DescribeConfigsResource, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResource,
-};
 
 const POLICY: &str = "cleanup.policy";
 const MAX_BYTES: &str = "max.message.bytes";
@@ -258,16 +253,10 @@ impl Cluster {
         let (side, mut described) = (self.side, HashMap::new());
         let mut failures = Failures::default();
         for topics in topics.chunks(200) {
-            let resources = topics.iter().map(|name| DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: name,
-                configuration_keys: Some(known.clone()),
-            });
-            let response = self.any.call(&DescribeConfigsRequest {
-                resources: resources.collect(),
-                ..Default::default()
-            })?;
-            for result in response.results {
+            for result in self
+                .any
+                .describe_configs(TOPIC_RESOURCE, topics, Some(&known))?
+            {
                 let topic = result.resource_name;
                 let action = format!("read the settings of {topic} on {side}");
                 let checked = check(result.error_code, result.error_message, action);
@@ -286,23 +275,10 @@ impl Cluster {
     }
 
     pub(super) fn alter(&mut self, topic: &str, changes: &Settings) -> Result<()> {
-        let configs = changes.0.iter().map(|(name, value)| ConfigChange {
-            name,
-            config_operation: 0,
-            value: Some(value),
-        });
         let action = format!("set {changes} for {topic} on {}", self.side);
-        let response = self.any.call(&IncrementalAlterConfigsRequest {
-            resources: vec![IncrementalAlterConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: topic,
-                configs: configs.collect(),
-            }],
-            validate_only: false,
-        })?;
-        for result in response.responses {
-            check(result.error_code, result.error_message, &action)?;
-        }
-        Ok(())
+        let pairs = changes.0.iter();
+        let pairs: Vec<_> = pairs.map(|(name, value)| (*name, Some(&**value))).collect();
+        self.any
+            .alter_configs(TOPIC_RESOURCE, topic, &pairs, &action)
     }
 }

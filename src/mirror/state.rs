@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use super::cluster::{Partition, SOURCE};
-use super::error::{Cause, Error, Refusal, Result, TopicError};
 use super::journal::Journal;
 use super::origins::Lineage;
-use super::{OUTAGE_MAX, Options, Report};
+use super::{OUTAGE_MAX, Options, Report, SOURCE};
+use crate::kafka_client::{Cause, Error, Partition, Refusal, Result, TopicError};
 use crate::ordered::CollectTree;
 use crate::protocol::wire::Uuid;
 

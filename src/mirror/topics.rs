@@ -1,12 +1,11 @@
 //! Which topics are copied, and what the target needs for them.
 
-use super::Session;
-use super::cluster::{Cluster, Partition, TARGET};
-use super::connection::REQUEST_TIMEOUT_MS;
-use super::error::{Cause, Error, Failures, Result, check};
 use super::reader::Reader;
-use super::requests::Bound;
 use super::settings::{Settings, first_accepted};
+use super::{Session, TARGET};
+use crate::kafka_client::{
+    Bound, Cause, Cluster, Error, Failures, Partition, REQUEST_TIMEOUT_MS, Result, check,
+};
 use crate::protocol::wire::messages::topics::{
     CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest, CreatePartitionsTopic,
     CreateTopicsRequest,

@@ -10,7 +10,7 @@ use crate::cli::failure::{Failure, failed};
 use crate::cli::online::print_out;
 use crate::cli::security::Store;
 use crate::cli::{say, stdio};
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Connection, Error, check};
 use crate::protocol::wire::messages::security::{
     AclCreation, AclDescription, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
 };

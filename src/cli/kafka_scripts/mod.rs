@@ -25,8 +25,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use crate::mirror::{Cluster, Error};
-use crate::protocol::wire::messages::topics::MetadataRequest;
+use crate::kafka_client::{Cluster, Error};
 use crate::protocol::wire::{APIS, Api};
 
 use super::failure::{Failure, failed};
@@ -116,19 +115,10 @@ fn warn_if_hidden(cluster: &mut Cluster, kind: &str) {
     }
 }
 
-fn cluster_id(cluster: &mut Cluster) -> Result<String, Failure> {
-    let request = MetadataRequest {
-        topics: Some(Vec::new()),
-        ..Default::default()
-    };
-    let id = cluster.any.call(&request).map_err(failed)?.cluster_id;
-    Ok(id.unwrap_or_default().to_owned())
-}
-
 impl ClusterId {
     fn run(self) -> Result<(), Failure> {
         let mut cluster = self.target.wait(BROKER_WAIT)?;
-        let id = cluster_id(&mut cluster)?;
+        let id = cluster.any.cluster_id().map_err(failed)?;
         print_out(format!("Cluster ID: {id}\n").as_bytes())
     }
 }

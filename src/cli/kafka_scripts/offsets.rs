@@ -7,8 +7,9 @@ use regex_lite::Regex;
 
 use crate::cli::failure::{Failure, failed};
 use crate::cli::online::print_out;
+use crate::kafka_client::{EARLIEST, LATEST};
 
-use super::requests::{self, EARLIEST, LATEST};
+use super::requests;
 use super::target::{BROKER_WAIT, Target};
 use super::values::topic_pattern;
 

@@ -31,7 +31,7 @@ pub(super) struct Args {
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         let mut cluster = self.target.wait(BROKER_WAIT)?;
-        let cluster_id = super::cluster_id(&mut cluster)?;
+        let cluster_id = cluster.any.cluster_id().map_err(failed)?.to_owned();
         let request = DescribeQuorumRequest {
             topics: vec![QuorumTopic {
                 topic_name: "__cluster_metadata",

@@ -3,25 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Commit, Connection, Error, check};
 use crate::ordered::SortedPairs;
 use crate::protocol::wire::ErrorCode;
-use crate::protocol::wire::messages::offsets::{
-    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic, OffsetFetchRequest,
-};
-use crate::protocol::wire::messages::produce_fetch::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-
-/// The timestamp that asks `ListOffsets` for the end of a partition.
-pub(super) const LATEST: i64 = -1;
-/// The one for its start.
-pub(super) const EARLIEST: i64 = -2;
-
-/// The last version with a single group.
-const OFFSET_FETCH_VERSION: i16 = 7;
-/// The last version with topic names.
-const OFFSET_COMMIT_VERSION: i16 = 9;
 
 /// A topic's name and a partition's number.
 pub(super) type Partition = (String, i32);
@@ -40,20 +24,8 @@ pub(super) fn offsets_at<'a>(
     partitions: impl IntoIterator<Item = &'a Partition>,
     timestamp: i64,
 ) -> Result<Offsets, Error> {
-    let wanted = partitions.into_iter().map(|(topic, index)| {
-        let partition = ListOffsetsPartition {
-            partition_index: *index,
-            timestamp,
-            ..Default::default()
-        };
-        (topic, partition)
-    });
-    let topics = by_topic(wanted).map(|(name, partitions)| ListOffsetsTopic { name, partitions });
-    let response = broker.call(&ListOffsetsRequest {
-        replica_id: -1,
-        topics: topics.collect(),
-        ..Default::default()
-    })?;
+    let wanted = partitions.into_iter().map(|(topic, index)| (topic, *index));
+    let response = broker.list_offsets(by_topic(wanted).collect(), timestamp, false)?;
     let mut offsets = Offsets::new();
     for topic in response.topics {
         for result in topic.partitions {
@@ -77,25 +49,10 @@ pub(super) fn offsets_at<'a>(
 }
 
 pub(super) fn committed(broker: &mut Connection, group: &str) -> Result<Offsets, Error> {
-    let request = OffsetFetchRequest {
-        group_id: group,
-        topics: None,
-        ..Default::default()
-    };
-    let response = broker.call_up_to(&request, OFFSET_FETCH_VERSION)?;
     let action = format!("read the offsets of group '{group}'");
-    check(response.error_code, None, &action)?;
     let mut offsets = Offsets::new();
-    for topic in response.topics {
-        for result in topic.partitions {
-            check(result.error_code, None, &action)?;
-            if result.committed_offset >= 0 {
-                offsets.insert(
-                    (topic.name.to_owned(), result.partition_index),
-                    result.committed_offset,
-                );
-            }
-        }
+    for commit in broker.committed(group, &action)? {
+        offsets.insert((commit.topic.to_owned(), commit.partition), commit.offset);
     }
     Ok(offsets)
 }
@@ -107,31 +64,11 @@ pub(super) fn commit(
     member: Option<(&str, i32)>,
     offsets: &Offsets,
 ) -> Result<ErrorCode, Error> {
-    let partitions = offsets.iter().map(|((topic, index), offset)| {
-        let partition = OffsetCommitPartition {
-            partition_index: *index,
-            committed_offset: *offset,
-            ..Default::default()
-        };
-        (topic, partition)
+    let commits = offsets.iter().map(|((topic, index), offset)| Commit {
+        topic,
+        partition: *index,
+        offset: *offset,
+        metadata: None,
     });
-    let topics = by_topic(partitions).map(|(name, partitions)| OffsetCommitTopic {
-        name,
-        partitions,
-        ..Default::default()
-    });
-    let (member_id, epoch) = member.unwrap_or(("", -1));
-    let request = OffsetCommitRequest {
-        group_id: group,
-        generation_id_or_member_epoch: epoch,
-        member_id,
-        topics: topics.collect(),
-        ..Default::default()
-    };
-    let response = broker.call_up_to(&request, OFFSET_COMMIT_VERSION)?;
-    let results = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut codes = results.map(|result| result.error_code);
-    Ok(codes
-        .find(|code| *code != ErrorCode::NONE)
-        .unwrap_or_default())
+    broker.commit(group, member, commits.collect())
 }

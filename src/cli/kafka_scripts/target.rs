@@ -10,7 +10,7 @@ use crate::cli::online;
 use crate::client::endpoint::file::ClientFile;
 use crate::client::{self, Admin};
 use crate::config::LISTEN;
-use crate::mirror::{Bootstrap, Cluster, Error};
+use crate::kafka_client::{Bootstrap, Cluster, Error};
 use crate::timeout::within;
 
 /// Kafka's `default.api.timeout.ms`.

@@ -12,7 +12,7 @@ use crate::cli::security::Store;
 use crate::cli::target::is_match;
 use crate::client::{Admin, ConfigSource};
 use crate::fs::disk::DiskFs;
-use crate::mirror::Topic;
+use crate::kafka_client::Topic;
 use crate::storage::data_dir::{TopicFile, topics_of};
 
 use super::target::{BROKER_WAIT, Target};

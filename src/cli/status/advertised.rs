@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::addr::Address;
 use crate::client::Endpoint;
-use crate::mirror::Connection;
+use crate::kafka_client::Connection;
 use crate::protocol::wire::messages::cluster::DescribeClusterRequest;
 use crate::timeout::within;
 

@@ -8,13 +8,8 @@ use std::fmt::Write as _;
 
 use crate::cli::failure::{Failure, failed};
 use crate::cli::online::print_out;
-use crate::mirror::{Cluster, Connection, Error, check};
+use crate::kafka_client::{Cluster, Connection, Error, check};
 use crate::protocol::wire::ErrorCode;
-use crate::protocol::wire::messages::configs::{
-    ConfigChange, DescribeConfigsRequest, DescribeConfigsResource, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResource,
-};
-use crate::protocol::wire::messages::groups::ListGroupsRequest;
 
 use super::target::{BROKER_WAIT, Target};
 use crate::ordered::SharedSort;
@@ -266,16 +261,9 @@ impl Args {
         name: &str,
         out: &mut String,
     ) -> Result<(), Error> {
-        let resource = DescribeConfigsResource {
-            resource_type: kind.resource_type().unwrap_or_default(),
-            resource_name: resource_name(name),
-            configuration_keys: None,
-        };
-        let response = broker.call(&DescribeConfigsRequest {
-            resources: vec![resource],
-            include_synonyms: true,
-            ..Default::default()
-        })?;
+        let resource_type = kind.resource_type().unwrap_or_default();
+        let names = [resource_name(name).to_owned()];
+        let results = broker.describe_configs(resource_type, &names, None)?;
         let noun = kind.noun();
         let scope = if self.all { "All" } else { "Dynamic" };
         let (title, own_source) = match name {
@@ -288,7 +276,7 @@ impl Args {
                 format!("DYNAMIC_{}_CONFIG", noun.to_uppercase()),
             ),
         };
-        for mut result in response.results {
+        for mut result in results {
             if result.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                 let _ = writeln!(
                     out,
@@ -348,10 +336,8 @@ fn all_names(cluster: &mut Cluster, kind: Kind) -> Result<Vec<String>, Error> {
         }
         Kind::Groups => {
             super::warn_if_hidden(cluster, "groups");
-            let response = cluster.any.call(&ListGroupsRequest::default())?;
-            check(response.error_code, None, "list the groups")?;
-            response
-                .groups
+            let groups = cluster.any.list_groups(&[], "list the groups")?;
+            groups
                 .iter()
                 .map(|group| group.group_id.to_owned())
                 .collect()
@@ -371,25 +357,6 @@ fn alter(
     name: &str,
     changes: &[Change<'_>],
 ) -> Result<(), Error> {
-    let configs = changes.iter().map(|&(name, value)| ConfigChange {
-        name,
-        config_operation: value.is_none().into(),
-        value,
-    });
-    let resource = IncrementalAlterConfigsResource {
-        resource_type,
-        resource_name: resource_name(name),
-        configs: configs.collect(),
-    };
-    let response = broker.call(&IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        validate_only: false,
-    })?;
-    response.responses.iter().try_for_each(|result| {
-        check(
-            result.error_code,
-            result.error_message,
-            "change the settings",
-        )
-    })
+    let name = resource_name(name);
+    broker.alter_configs(resource_type, name, changes, "change the settings")
 }

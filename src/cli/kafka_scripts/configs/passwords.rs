@@ -14,7 +14,7 @@ use crate::cli::launch::script_users;
 use crate::cli::scram_option::ScramOption;
 use crate::cli::security::Store;
 use crate::fs::disk::DiskFs;
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Connection, Error, check};
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::security::{
     AlterUserScramCredentialsRequest, CredentialDeletion, CredentialUpsertion,

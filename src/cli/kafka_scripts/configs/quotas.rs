@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::cli::kafka_scripts::values::java_float;
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Connection, Error, check};
 use crate::protocol::wire::messages::security::{
     AlterClientQuotasRequest, DescribeClientQuotasRequest, QuotaAlteration, QuotaEntity,
     QuotaFilter, QuotaOp,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::kafka_scripts::requests::{self, Offsets, Partition};
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Connection, Error, check};
 use crate::protocol::wire::messages::consumer_groups::{
     ConsumerGroupHeartbeatRequest, TopicPartitions,
 };

@@ -16,7 +16,7 @@ use crate::cli::failure::{Failure, Stop, failed};
 use crate::cli::{online, say, signals};
 use crate::client::endpoint::file::ClientFile;
 use crate::client::{Admin, Consumer, ConsumerOptions, ErrorCode, Isolation, OffsetSpec, Records};
-use crate::mirror;
+use crate::kafka_client;
 
 use super::target::{BROKER_WAIT, Target};
 use super::values::topic_pattern;
@@ -246,7 +246,7 @@ impl Console<'_> {
     fn step(&mut self, next_refresh: &mut Instant) -> Result<Option<String>, Stop> {
         if Instant::now() >= *next_refresh {
             match self.subscription.refresh(&mut self.consumer) {
-                Err(mirror::Error::Retriable(cause)) => return Ok(Some(cause)),
+                Err(kafka_client::Error::Retriable(cause)) => return Ok(Some(cause)),
                 result => result.map_err(failed)?,
             }
             *next_refresh = Instant::now() + REFRESH_INTERVAL;

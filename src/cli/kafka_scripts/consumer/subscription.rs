@@ -6,7 +6,7 @@ use regex_lite::Regex;
 
 use crate::cli::kafka_scripts::requests::{self, Offsets, Partition};
 use crate::client::{Consumer, Endpoint, OffsetSpec};
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Connection, Error, check};
 use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 use crate::protocol::wire::{ErrorCode, Uuid};
 

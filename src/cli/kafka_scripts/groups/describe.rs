@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::cli::kafka_scripts::requests::{self, LATEST, Partition, by_topic};
+use crate::cli::kafka_scripts::requests::{self, Partition, by_topic};
 use crate::cli::say;
-use crate::mirror::{Cluster, Connection, Error, check};
+use crate::kafka_client::{Cluster, Connection, Error, LATEST, check};
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::client::decode_assignment;
 use crate::protocol::wire::messages::consumer_groups::ConsumerGroupDescribeRequest;

@@ -11,9 +11,9 @@ use std::fmt::Write as _;
 
 use crate::cli::failure::Failure;
 use crate::cli::online;
-use crate::mirror::{Cluster, Connection, Error, check};
+use crate::kafka_client::{Cluster, Connection, Error, check};
 use crate::protocol::wire::ErrorCode;
-use crate::protocol::wire::messages::groups::{DeleteGroupsRequest, ListGroupsRequest};
+use crate::protocol::wire::messages::groups::DeleteGroupsRequest;
 use crate::protocol::wire::messages::offsets::{
     OffsetDeletePartition, OffsetDeleteRequest, OffsetDeleteTopic,
 };
@@ -186,14 +186,8 @@ impl Args {
 /// Names and states. Share groups and those of Kafka Connect are left out.
 fn consumer_groups(cluster: &mut Cluster, states: &[String]) -> Result<Vec<[String; 2]>, Error> {
     super::warn_if_hidden(cluster, "groups");
-    let states_filter = states.iter().map(String::as_str).collect();
-    let response = cluster.any.call(&ListGroupsRequest {
-        states_filter,
-        ..Default::default()
-    })?;
-    check(response.error_code, None, "list the groups")?;
-    let groups = response
-        .groups
+    let listed = cluster.any.list_groups(states, "list the groups")?;
+    let groups = listed
         .iter()
         .filter(|group| matches!(group.protocol_type, "" | "consumer"));
     let mut groups: Vec<_> = groups

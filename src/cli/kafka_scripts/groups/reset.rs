@@ -6,9 +6,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use regex_lite::Regex;
 
-use crate::cli::kafka_scripts::requests::{self, EARLIEST, LATEST, Offsets, Partition};
+use crate::cli::kafka_scripts::requests::{self, Offsets, Partition};
 use crate::cli::say;
-use crate::mirror::{Connection, Error, check};
+use crate::kafka_client::{Connection, EARLIEST, Error, LATEST, check};
 use crate::timestamp;
 
 use super::describe::Group;

@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 use super::cluster::{Cluster, Partition, RequestLimit};
 use super::connection::REQUEST_TIMEOUT_MS;
 use super::error::{Error, Failures, Refusal, Result, check};
+use super::requests::{EARLIEST, LATEST};
 use crate::protocol::wire::messages::produce_fetch::{
-    FetchPartition, FetchPartitionResult, FetchRequest, FetchTopic, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic, ProducePartition, ProduceRequest, ProduceTopic,
+    FetchPartition, FetchPartitionResult, FetchRequest, FetchTopic, ProducePartition,
+    ProduceRequest, ProduceTopic,
 };
-use crate::protocol::wire::messages::topics::MetadataRequest;
 
 /// A fetch size that amortizes a request.
-pub(super) const FETCH_BYTES: usize = 1 << 20;
+pub(crate) const FETCH_BYTES: usize = 1 << 20;
 /// Unread responses to this many batches fit in socket buffers, so writing cannot deadlock.
 const BATCHES_IN_FLIGHT_MAX: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bound {
+pub(crate) enum Bound {
     Start,
     /// The last stable offset.
     Stable,
@@ -30,25 +30,19 @@ pub(super) enum Bound {
 
 impl Cluster {
     /// One offset for each partition, in their order.
-    pub(super) fn offsets(&mut self, partitions: &[Partition], bound: Bound) -> Result<Vec<i64>> {
-        let timestamp = if bound == Bound::Start { -2 } else { -1 };
-        let wanted = partitions.iter().map(|p| ListOffsetsPartition {
-            partition_index: p.index,
-            timestamp,
-            ..Default::default()
-        });
+    pub(crate) fn offsets(&mut self, partitions: &[Partition], bound: Bound) -> Result<Vec<i64>> {
+        let timestamp = if bound == Bound::Start {
+            EARLIEST
+        } else {
+            LATEST
+        };
         let (side, mut offsets) = (self.side, BTreeMap::new());
         let mut failures = Failures::default();
-        for (node, topics) in self.route(partitions.iter().zip(wanted))? {
-            let response = self.node(node)?.call(&ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: (bound == Bound::Stable).into(),
-                topics: topics
-                    .into_iter()
-                    .map(|(name, _, partitions)| ListOffsetsTopic { name, partitions })
-                    .collect(),
-                timeout_ms: REQUEST_TIMEOUT_MS,
-            })?;
+        for (node, topics) in self.route(partitions.iter().map(|p| (p, p.index)))? {
+            let topics = topics.into_iter().map(|(name, _, indexes)| (name, indexes));
+            let leader = self.node(node)?;
+            let response =
+                leader.list_offsets(topics.collect(), timestamp, bound == Bound::Stable)?;
             for topic in response.topics {
                 for result in topic.partitions {
                     let partition = Partition::new(topic.name, result.partition_index);
@@ -65,7 +59,7 @@ impl Cluster {
             .collect()
     }
 
-    pub(super) fn offset(&mut self, partition: &Partition, bound: Bound) -> Result<i64> {
+    pub(crate) fn offset(&mut self, partition: &Partition, bound: Bound) -> Result<i64> {
         let mut offsets = self.offsets(std::slice::from_ref(partition), bound)?;
         offsets.pop().ok_or_else(|| self.omitted(partition))
     }
@@ -75,7 +69,7 @@ impl Cluster {
     }
 
     /// Fetches about `max_bytes` in total with `read_committed`, from all leaders at once. Earlier partitions have priority.
-    pub(super) fn fetch(
+    pub(crate) fn fetch(
         &mut self,
         positions: &[(Partition, i64)],
         max_bytes: usize,
@@ -87,7 +81,7 @@ impl Cluster {
     }
 
     /// As [`Self::fetch`], with about `partition_bytes` of each partition.
-    pub(super) fn fetch_each(
+    pub(crate) fn fetch_each(
         &mut self,
         positions: &[(Partition, i64)],
         max_bytes: usize,
@@ -145,7 +139,7 @@ impl Cluster {
 
     /// Writes waves of batches without waiting in between; a wave has at most one batch for each partition.
     /// `acknowledge` gets the base offset or the error of each batch, in order within a partition.
-    pub(super) fn produce(
+    pub(crate) fn produce(
         &mut self,
         waves: &[Vec<(Partition, Vec<u8>)>],
         mut acknowledge: impl FnMut(&Partition, Result<i64>) -> Result<()>,
@@ -235,7 +229,7 @@ impl Cluster {
     }
 
     /// The size of the largest request that a partition's leader accepts, if it has been measured.
-    pub(super) fn request_bytes_max(&self, partition: &Partition) -> usize {
+    pub(crate) fn request_bytes_max(&self, partition: &Partition) -> usize {
         let leader = self.leader(partition);
         match leader.map(|node| self.request_limits.get(&node)) {
             Ok(Some(RequestLimit::Exactly(bytes))) => *bytes,
@@ -244,7 +238,7 @@ impl Cluster {
     }
 
     /// Checks that a node accepts a request of `bytes`, unless that is at most `assumed`. Returns whether this found its limit.
-    pub(super) fn find_request_limit(
+    pub(crate) fn find_request_limit(
         &mut self,
         node: i32,
         bytes: usize,
@@ -293,10 +287,7 @@ impl Cluster {
         let connection = self.connect_to(node)?;
         let is_closed = connection.closes_for_size(bytes, CLOSE_WAIT + start.elapsed())?;
         // An outage would have ended the older connection too.
-        self.node(node)?.call(&MetadataRequest {
-            topics: Some(Vec::new()),
-            ..Default::default()
-        })?;
+        self.node(node)?.cluster_id()?;
         Ok(is_closed)
     }
 }
@@ -309,6 +300,6 @@ const CLOSE_WAIT: Duration = Duration::from_millis(200);
 const CONFIRMATIONS: usize = 3;
 
 /// The size of a request for one batch.
-pub(super) fn request_bytes(partition: &Partition, batch_bytes: usize) -> usize {
+pub(crate) fn request_bytes(partition: &Partition, batch_bytes: usize) -> usize {
     OVERHEAD_BYTES + partition.topic.len() + batch_bytes
 }

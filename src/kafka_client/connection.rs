@@ -16,7 +16,7 @@ use crate::protocol::wire::messages::security::{SaslAuthenticateRequest, SaslHan
 use crate::protocol::wire::{Call, Response};
 
 /// How long a broker may work on a request.
-pub(super) const REQUEST_TIMEOUT_MS: i32 = 30_000;
+pub(crate) const REQUEST_TIMEOUT_MS: i32 = 30_000;
 /// A connection that moves no byte for this long is dead.
 const IO_TIMEOUT: Duration = Duration::from_secs(40);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! One side of the mirror: its nodes, topics and leaders.
+//! A cluster: its nodes, topics and leaders.
 
 use std::collections::{BTreeMap, HashMap, btree_map};
 use std::fmt;
@@ -16,20 +16,17 @@ use crate::protocol::wire::messages::security::DescribeAclsRequest;
 use crate::protocol::wire::messages::topics::MetadataRequest;
 use crate::protocol::wire::{ErrorCode, Uuid};
 
-pub(super) const SOURCE: &str = "the source";
-pub(super) const TARGET: &str = "the target";
-
 /// The key of an API that Kafka always advertises and mini-broker does not.
 const CREATE_DELEGATION_TOKEN: i16 = 38;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Partition {
-    pub(super) topic: Rc<str>,
-    pub(super) index: i32,
+pub(crate) struct Partition {
+    pub(crate) topic: Rc<str>,
+    pub(crate) index: i32,
 }
 
 impl Partition {
-    pub(super) fn new(topic: &str, index: i32) -> Self {
+    pub(crate) fn new(topic: &str, index: i32) -> Self {
         Self {
             topic: topic.into(),
             index,
@@ -62,15 +59,15 @@ pub(super) enum RequestLimit {
 pub(super) type ByTopic<'a, T> = Vec<(&'a str, Uuid, Vec<T>)>;
 
 pub(crate) struct Cluster {
-    /// Its name in messages, such as [`SOURCE`].
-    pub(super) side: &'static str,
-    pub(super) controller: i32,
+    /// Its name in messages, such as "the source".
+    pub(crate) side: &'static str,
+    pub(crate) controller: i32,
     pub(crate) nodes: BTreeMap<i32, String>,
     pub(crate) topics: BTreeMap<String, Topic>,
     /// For requests that any node can answer.
     pub(crate) any: Connection,
     /// By group.
-    pub(super) coordinators: HashMap<String, i32>,
+    pub(crate) coordinators: HashMap<String, i32>,
     /// By node.
     pub(super) request_limits: HashMap<i32, RequestLimit>,
     names: BTreeMap<Uuid, String>,
@@ -126,7 +123,7 @@ impl Cluster {
         // The code 1 matches any value.
         let request = DescribeAclsRequest {
             resource_type_filter: 1,
-            resource_name_filter: Some(super::STATE_PREFIX),
+            resource_name_filter: Some(crate::api::MIRROR_STATE_PREFIX),
             operation: 1,
             permission_type: 1,
             ..Default::default()
@@ -138,7 +135,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn refresh(&mut self) -> Result<()> {
+    pub(crate) fn refresh(&mut self) -> Result<()> {
         let response = self.any.call(&MetadataRequest {
             topics: None,
             allow_auto_topic_creation: false,
@@ -176,7 +173,7 @@ impl Cluster {
         Ok(())
     }
 
-    pub(super) fn node(&mut self, id: i32) -> Result<&mut Connection> {
+    pub(crate) fn node(&mut self, id: i32) -> Result<&mut Connection> {
         let connection = match self.connections.remove(&id) {
             Some(connection) => connection,
             None => self.connect_to(id)?,
@@ -203,12 +200,12 @@ impl Cluster {
     }
 
     /// 0 if the topic does not exist.
-    pub(super) fn partition_count(&self, topic: &str) -> i32 {
+    pub(crate) fn partition_count(&self, topic: &str) -> i32 {
         let last = self.leaders(topic).next_back();
         last.map_or(0, |(index, _)| index.saturating_add(1))
     }
 
-    pub(super) fn topic_id(&self, topic: &str) -> Uuid {
+    pub(crate) fn topic_id(&self, topic: &str) -> Uuid {
         self.topics
             .get(topic)
             .map(|topic| topic.id)
@@ -216,24 +213,24 @@ impl Cluster {
     }
 
     /// Topics of Kafka before 2.8 have no ids.
-    pub(super) fn has_topic_id(&self, id: Uuid) -> bool {
+    pub(crate) fn has_topic_id(&self, id: Uuid) -> bool {
         id != Uuid::default() && self.names.contains_key(&id)
     }
 
-    pub(super) fn is_replicated(&self, topic: &str) -> bool {
+    pub(crate) fn is_replicated(&self, topic: &str) -> bool {
         self.topics
             .get(topic)
             .is_some_and(|topic| topic.is_replicated)
     }
 
     /// A topic's id, and which of its partitions have a leader.
-    pub(super) fn layout(&self, topic: &str) -> (Uuid, Vec<bool>) {
+    pub(crate) fn layout(&self, topic: &str) -> (Uuid, Vec<bool>) {
         let leaders = self.leaders(topic);
         let are_led = leaders.map(|(_, leader)| self.nodes.contains_key(leader));
         (self.topic_id(topic), are_led.collect())
     }
 
-    pub(super) fn leader(&self, partition: &Partition) -> Result<i32> {
+    pub(crate) fn leader(&self, partition: &Partition) -> Result<i32> {
         self.topics
             .get(&*partition.topic)
             .and_then(|topic| topic.leaders.get(&partition.index).copied())

@@ -16,15 +16,15 @@ pub(crate) enum Error {
 
 #[derive(Debug)]
 pub(crate) struct TopicError {
-    pub(super) side: &'static str,
+    pub(crate) side: &'static str,
     /// The name on that side.
-    pub(super) topic: String,
-    pub(super) cause: Cause,
-    pub(super) message: String,
+    pub(crate) topic: String,
+    pub(crate) cause: Cause,
+    pub(crate) message: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     Transient,
     Permanent,
     Refused(Refusal),
@@ -32,14 +32,14 @@ pub(super) enum Cause {
 
 /// What a target topic's settings have against a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     Size,
     Key,
     Timestamp,
 }
 
 impl Refusal {
-    pub(super) fn of(code: ErrorCode) -> Option<Self> {
+    pub(crate) fn of(code: ErrorCode) -> Option<Self> {
         match code {
             ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => Some(Self::Size),
             ErrorCode::INVALID_RECORD => Some(Self::Key),
@@ -48,12 +48,12 @@ impl Refusal {
         }
     }
 
-    pub(super) fn error(self, side: &'static str, topic: &str, message: String) -> Error {
+    pub(crate) fn error(self, side: &'static str, topic: &str, message: String) -> Error {
         Error::topic(side, topic, Cause::Refused(self), message)
     }
 }
 
-pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
     fn topic(side: &'static str, topic: &str, cause: Cause, message: String) -> Self {
@@ -66,7 +66,7 @@ impl Error {
     }
 
     /// Confines the error to one topic.
-    pub(super) fn in_topic(self, side: &'static str, topic: &str) -> Self {
+    pub(crate) fn in_topic(self, side: &'static str, topic: &str) -> Self {
         match self {
             Self::Retriable(message) => Self::topic(side, topic, Cause::Transient, message),
             fatal => fatal.fatal_in_topic(side, topic),
@@ -74,14 +74,14 @@ impl Error {
     }
 
     /// For a step whose retriable errors may be those of the connection.
-    pub(super) fn fatal_in_topic(self, side: &'static str, topic: &str) -> Self {
+    pub(crate) fn fatal_in_topic(self, side: &'static str, topic: &str) -> Self {
         match self {
             Self::Fatal(message) => Self::topic(side, topic, Cause::Permanent, message),
             other => other,
         }
     }
 
-    pub(super) fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Retriable(_) => false,
             Self::Fatal(_) => true,
@@ -101,18 +101,18 @@ impl Display for Error {
 
 /// Collects the topic errors of one step, so that they cost one new session together.
 #[derive(Default)]
-pub(super) struct Failures(Vec<TopicError>);
+pub(crate) struct Failures(Vec<TopicError>);
 
 impl Failures {
     /// Confines the error, if any, to one topic.
-    pub(super) fn note_in(&mut self, side: &'static str, topic: &str, result: Result<()>) {
+    pub(crate) fn note_in(&mut self, side: &'static str, topic: &str, result: Result<()>) {
         if let Err(Error::Topics(errors)) = result.map_err(|error| error.in_topic(side, topic)) {
             self.0.extend(errors);
         }
     }
 
     /// Returns only errors that are not confined to topics.
-    pub(super) fn note(&mut self, result: Result<()>) -> Result<()> {
+    pub(crate) fn note(&mut self, result: Result<()>) -> Result<()> {
         let Err(Error::Topics(errors)) = result else {
             return result;
         };
@@ -120,7 +120,7 @@ impl Failures {
         Ok(())
     }
 
-    pub(super) fn into_result(self) -> Result<()> {
+    pub(crate) fn into_result(self) -> Result<()> {
         if self.0.is_empty() {
             Ok(())
         } else {
@@ -129,7 +129,7 @@ impl Failures {
     }
 }
 
-/// Besides Kafka's retriable errors, those that mean that the mirror's view is stale. The next session finds their cause.
+/// Besides Kafka's retriable errors, those that mean that the client's view is stale. The next session finds their cause.
 const RETRIABLE: &[ErrorCode] = &[
     ErrorCode::BROKER_NOT_AVAILABLE,
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
