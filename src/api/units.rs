@@ -1,5 +1,7 @@
 //! Durations and sizes with a unit, for flags, settings and requests alike.
 
+use std::time::Duration;
+
 /// Suffixes and their factors.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Units(&'static [(&'static str, u64)]);
@@ -45,9 +47,33 @@ impl std::fmt::Display for Units {
     }
 }
 
+/// Parses ISO 8601's `PnDTnHnMn.nS`.
+pub(crate) fn parse_iso_duration(text: &str) -> Option<Duration> {
+    let text = text.to_ascii_uppercase();
+    let mut rest = text
+        .strip_prefix('P')
+        .filter(|rest| !matches!(*rest, "" | "T"))?;
+    let mut seconds = 0.0;
+    for (unit, factor) in [('D', 86_400.0), ('H', 3600.0), ('M', 60.0), ('S', 1.0)] {
+        if unit == 'H' && !rest.is_empty() {
+            rest = rest.strip_prefix('T')?;
+        }
+        if let Some((number, after)) = rest.split_once(unit) {
+            let is_plain = number
+                .chars()
+                .all(|c| c.is_ascii_digit() || c == '.' && unit == 'S');
+            seconds += number.parse::<f64>().ok().filter(|_| is_plain)? * factor;
+            rest = after;
+        }
+    }
+    Duration::try_from_secs_f64(seconds)
+        .ok()
+        .filter(|_| rest.is_empty())
+}
+
 /// A duration for people, rounded down.
 #[cfg(feature = "broker")]
-pub(crate) fn span(time: std::time::Duration) -> String {
+pub(crate) fn span(time: Duration) -> String {
     match time.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),

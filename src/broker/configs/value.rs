@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::api::units::parse_iso_duration;
+
 /// The longest list of replicas in bytes: the limit of a string in Kafka's protocol.
 const REPLICAS_BYTES_MAX: usize = i16::MAX as usize;
 
@@ -167,31 +169,12 @@ impl OffsetReset {
         match text {
             "earliest" => Some(Self::Earliest),
             "latest" => Some(Self::Latest),
-            _ => parse_iso_duration(text.strip_prefix("by_duration:")?).map(Self::Ago),
+            _ => text
+                .strip_prefix("by_duration:")
+                // The text is stored, and Kafka refuses an empty time part.
+                .filter(|text| text.len() <= 64 && !text.ends_with(['T', 't']))
+                .and_then(parse_iso_duration)
+                .map(Self::Ago),
         }
     }
-}
-
-/// Parses ISO 8601's `PnDTnHnMn.nS`, of at most 64 bytes.
-fn parse_iso_duration(text: &str) -> Option<Duration> {
-    let text = (text.len() <= 64).then(|| text.to_ascii_uppercase())?;
-    let mut rest = text
-        .strip_prefix('P')
-        .filter(|_| !text.ends_with(['P', 'T']))?;
-    let mut seconds = 0.0;
-    for (unit, factor) in [('D', 86_400.0), ('H', 3600.0), ('M', 60.0), ('S', 1.0)] {
-        if unit == 'H' && !rest.is_empty() {
-            rest = rest.strip_prefix('T')?;
-        }
-        if let Some((number, after)) = rest.split_once(unit) {
-            let is_plain = number
-                .chars()
-                .all(|c| c.is_ascii_digit() || c == '.' && unit == 'S');
-            seconds += number.parse::<f64>().ok().filter(|_| is_plain)? * factor;
-            rest = after;
-        }
-    }
-    Duration::try_from_secs_f64(seconds)
-        .ok()
-        .filter(|_| rest.is_empty())
 }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
-use regex_lite::Regex;
-
+use crate::api::units::parse_iso_duration;
 use crate::cli::kafka_scripts::requests::{self, Offsets, Partition};
 use crate::cli::say;
 use crate::kafka_client::{Connection, EARLIEST, Error, LATEST, check};
@@ -69,28 +68,12 @@ fn datetime(text: &str) -> Result<i64, &'static str> {
 
 /// The time that lies an ISO 8601 duration before now, in milliseconds since 1970.
 fn time_ago(text: &str) -> Result<i64, &'static str> {
-    let duration = duration(text).ok_or("use the form PnDTnHnMnS, such as PT1H30M")?;
+    let duration = parse_iso_duration(text).ok_or("use the form PnDTnHnMnS, such as PT1H30M")?;
     let time = UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()
         .saturating_sub(duration);
     Ok(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
-}
-
-fn duration(text: &str) -> Option<Duration> {
-    let form = Regex::new(r"(?i)^P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:([\d.]+)S)?)?$").ok()?;
-    let mut seconds = None;
-    for (number, unit) in form
-        .captures(text)?
-        .iter()
-        .skip(1)
-        .zip([86_400.0, 3600.0, 60.0, 1.0])
-    {
-        if let Some(number) = number {
-            *seconds.get_or_insert(0.0) += number.as_str().parse::<f64>().ok()? * unit;
-        }
-    }
-    Duration::try_from_secs_f64(seconds?).ok()
 }
 
 impl Reset {
@@ -213,15 +196,17 @@ fn csv_field(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
     fn times_and_durations_have_javas_forms() {
         assert_eq!(
-            duration("P1DT2H3M4.5S"),
+            parse_iso_duration("P1DT2H3M4.5S"),
             Some(Duration::from_millis(93_784_500))
         );
-        assert_eq!(["PT", "P1M", "1h"].map(duration), [None; 3]);
+        assert_eq!(["PT", "P1M", "1h"].map(parse_iso_duration), [None; 3]);
         assert_eq!(datetime("1970-01-01T00:00:01.001"), Ok(1001));
         assert_eq!(datetime("1970-01-01T01:00:02.000+01:00"), Ok(2000));
         assert_eq!(datetime("1969-12-31T23:59:59.999Z"), Ok(0));
