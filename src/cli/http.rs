@@ -1,22 +1,19 @@
 //! HTTP requests of commands to the broker.
 
-use std::io::{self, Read, Write};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use memchr::memmem;
 use serde_json::Value;
 
 use crate::client::endpoint::Stream;
 use crate::client::wire::explain_early_close;
 use crate::client::{Endpoint, Error};
+use crate::protocol::http::client::{body_of, exchange};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Above the listing of a full registry.
-const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
 /// The method and body of a request.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +31,7 @@ pub(super) fn request(
     method: Method<'_>,
 ) -> Result<(bool, Value), Error> {
     let address = || endpoint.address.clone();
-    let mut stream =
+    let stream =
         Stream::connect(endpoint, Instant::now() + TIMEOUT).map_err(|source| Error::Connect {
             address: address(),
             source: Arc::new(source),
@@ -53,17 +50,12 @@ pub(super) fn request(
         Method::Post(body) => ("POST", body),
         Method::Delete => ("DELETE", ""),
     };
-    let (login, length) = (login.unwrap_or_default(), body.len());
-    // HTTP/1.0 has no chunks, and needs no Host, which the broker might not know as its name.
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\n{login}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-    );
+    let login = login.unwrap_or_default();
     let mut response = Vec::new();
     (stream.socket.set_read_timeout(Some(TIMEOUT)))
         .and_then(|()| stream.socket.set_write_timeout(Some(TIMEOUT)))
-        .and_then(|()| stream.write_all(request.as_bytes()))
-        .and_then(|()| stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response))
-        .and_then(|_| parse(&response))
+        .and_then(|()| exchange(stream, (method, path), &login, body, &mut response))
+        .and_then(|()| parse(&response))
         .map_err(|error| {
             if response.is_empty() {
                 explain_early_close(error)
@@ -79,8 +71,7 @@ pub(super) fn request(
 
 /// Fails if the response ends too early.
 fn parse(response: &[u8]) -> io::Result<(bool, Value)> {
-    let body = memmem::find(response, b"\r\n\r\n").and_then(|end| response.get(end..));
-    let value = match serde_json::from_slice::<Value>(body.unwrap_or_default()) {
+    let value = match serde_json::from_slice::<Value>(body_of(response)) {
         Err(error) if error.is_eof() => return Err(error.into()),
         result => result.unwrap_or_default(),
     };

@@ -1,6 +1,5 @@
 //! Fault rules for a broker in a test, through its HTTP API.
 
-use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::thread;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::protocol::fault_rules;
+use crate::protocol::http::client::{body_of, exchange};
 
 use super::Broker;
 
@@ -59,25 +59,19 @@ impl Broker {
 
     /// Returns the number that the response has under `key`.
     fn request(&self, method: &str, path: &str, body: &str, key: &str) -> Result<u64, String> {
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        let response = match self.addr().strip_prefix("unix:") {
-            Some(path) => UnixStream::connect(path).and_then(|it| exchange(it, &request)),
-            None => TcpStream::connect(self.addr()).and_then(|it| exchange(it, &request)),
+        let mut response = Vec::new();
+        let result = match self.addr().strip_prefix("unix:") {
+            Some(socket) => UnixStream::connect(socket)
+                .and_then(|stream| exchange(stream, (method, path), "", body, &mut response)),
+            None => TcpStream::connect(self.addr())
+                .and_then(|stream| exchange(stream, (method, path), "", body, &mut response)),
         };
-        let response = response.map_err(|error| error.to_string())?;
-        let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-        let value: Value = serde_json::from_str(body).unwrap_or_default();
+        result.map_err(|error| error.to_string())?;
+        let body = String::from_utf8_lossy(body_of(&response));
+        let value: Value = serde_json::from_str(&body).unwrap_or_default();
         let number = value.get(key).and_then(Value::as_u64);
         number.ok_or_else(|| body.trim_end().to_owned())
     }
-}
-
-fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
-    stream.write_all(request.as_bytes())?;
-    io::read_to_string(stream)
 }
 
 impl Fault<'_> {

@@ -6,6 +6,7 @@
 
 mod answer;
 mod body;
+pub(crate) mod client;
 mod first_line;
 mod target;
 
