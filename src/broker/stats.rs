@@ -28,6 +28,8 @@ pub(super) struct Stats {
     pub(super) schema_warning: Option<String>,
     /// Names the subjects whose Protobuf message indexes depend on the client.
     pub(super) schema_index_warning: Option<String>,
+    /// Names the settings of the registry's global context that are not applied.
+    pub(super) schema_global_warning: Option<String>,
     /// Says that the records of a container are not on its volume.
     pub(super) volume_warning: Option<String>,
     /// Records of all partitions, deleted ones included.

@@ -59,6 +59,10 @@ impl<F: Fs> Broker<F> {
                 "schema_message_indexes",
                 self.store.stats.schema_index_warning.clone(),
             ),
+            (
+                "schema_global_context",
+                self.store.stats.schema_global_warning.clone(),
+            ),
             ("started_empty", self.store.empty_start_warning(now)),
             ("volume_unused", self.store.stats.volume_warning.clone()),
         ]

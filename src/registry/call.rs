@@ -13,6 +13,7 @@ use crate::broker::{Caller, SchemaRecord};
 use crate::fs::Fs;
 use crate::schema::{self, Dialect, Guid, IMPORTS_MAX, Language};
 
+use super::ignored::PARAMETERS;
 use super::state::{Content, Reference, State, Version};
 use super::subject::{context_of, qualify, resource, split};
 use super::tasks::{Outcome, Printed, QUEUE_MAX, Source, Tasks, Ticket, Work};
@@ -140,12 +141,17 @@ impl<'a, F: Fs> Call<'a, F> {
         &self,
         name: &'static str,
     ) -> impl Iterator<Item = &'a str> + use<'a, F> {
+        debug_assert!(PARAMETERS.contains(&name), "{name} is logged as ignored");
         let all = self.request.query.iter();
         all.filter(move |pair| pair.0 == name).map(|pair| &*pair.1)
     }
 
     pub(super) fn parameter(&self, name: &'static str) -> Option<&'a str> {
         self.parameters(name).find(|value| !value.is_empty())
+    }
+
+    pub(crate) fn log_ignored_parameters(&self) {
+        self.replica.ignored.log_query(&self.request.query);
     }
 
     /// Python sends `True`.

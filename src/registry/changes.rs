@@ -9,7 +9,9 @@ use crate::fs::Fs;
 use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, named, refusal, subject_in_full,
 };
+use super::global_context::{GLOBAL_CONTEXT, is_setting, mark_applied};
 use super::legacy::LEGACY_ENCODING;
+use super::register::VALIDATE_NEW;
 use super::state::{Setting, Version, is_blank};
 use super::subject::{context_of, is_in, qualify, resource};
 use super::topic::{Key, record_of};
@@ -23,10 +25,20 @@ const CONFIG: &[Member] = &[
     ("compatibility", "compatibilityLevel", &["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"]),
     ("compatibilityPolicy", "compatibilityPolicy", &["STRICT", "LENIENT"]),
     ("normalize", "normalize", &[]),
+    (VALIDATE_NEW, VALIDATE_NEW, &[]),
     (LEGACY_ENCODING, LEGACY_ENCODING, &[]),
     (INDEX_WARNING, INDEX_WARNING, &[]),
 ];
 const MODE: &[Member] = &[("mode", "mode", &["READWRITE", "READONLY", "IMPORT"])];
+
+impl Setting {
+    pub(super) fn members(self) -> &'static [Member] {
+        match self {
+            Self::Config => CONFIG,
+            Self::Mode => MODE,
+        }
+    }
+}
 
 /// Members of Confluent's config that must not be dropped silently.
 const UNSUPPORTED: [(&str, Code); 6] = [
@@ -199,9 +211,14 @@ impl<F: Fs> Call<'_, F> {
                 .or(self.own(setting, ""))
         };
         let mut members = own.or_else(inherited).cloned().unwrap_or_default();
-        members.retain(|name, value| {
-            !value.is_null() && !["subject", "offset", "ts"].contains(&&**name)
-        });
+        members.retain(|name, value| is_setting(name, value));
+        for (_, name, _) in setting.members() {
+            if self.state.global_fallback(setting, name).is_some()
+                && let Some(value) = self.state.in_force(setting, scope, name)
+            {
+                members.insert((*name).to_owned(), value.clone());
+            }
+        }
         members.insert(member.to_owned(), value.into());
         Ok(members.into())
     }
@@ -251,7 +268,8 @@ impl<F: Fs> Call<'_, F> {
             && !self.flag("force")
         {
             let mut subjects = self.state.subjects();
-            if subjects.any(|own| is_in(own, &scope) && self.state.latest(own, false).is_some()) {
+            let is_covered = |own: &str| scope == GLOBAL_CONTEXT || is_in(own, &scope);
+            if subjects.any(|own| is_covered(own) && self.state.latest(own, false).is_some()) {
                 return Err(refusal!(
                     NotPermitted,
                     "IMPORT needs a subject or context without schemas, or force=true"
@@ -263,11 +281,20 @@ impl<F: Fs> Call<'_, F> {
             self.check_room(0)?;
         }
         let mut members = own.cloned().unwrap_or_default();
-        members.extend(
-            given
-                .into_iter()
-                .map(|((_, name, _), value)| (name.to_owned(), value)),
-        );
+        for ((name, stored_name, _), value) in given {
+            let top_level = self.own(setting, "").and_then(|all| all.get(stored_name));
+            let is_overridden = top_level.is_some_and(|it| !it.is_null() && *it != value);
+            members.insert(stored_name.to_owned(), value);
+            if scope == GLOBAL_CONTEXT {
+                mark_applied(&mut members, stored_name);
+                if is_overridden {
+                    log::warn!(
+                        "{name} of {GLOBAL_CONTEXT} has no effect while the schema registry's \
+                         /config or /mode has another value; change or delete that one"
+                    );
+                }
+            }
+        }
         members.extend((!scope.is_empty()).then(|| ("subject".to_owned(), json!(scope))));
         let record = Key::Setting(setting, scope.clone()).record(&members.into());
         Ok(change(scope, vec![record], &response))
@@ -318,6 +345,9 @@ impl<F: Fs> Call<'_, F> {
             let names: Vec<_> = table.iter().map(|member| member.0).collect();
             let message = format!("the body sets nothing; give {}", names.join(" or "));
             return Err(Stop::Refused(code, message));
+        }
+        for (name, value) in &body {
+            self.replica.ignored.log_member(name, value);
         }
         Ok(given)
     }

@@ -8,6 +8,8 @@
 mod call;
 mod changes;
 mod decoders;
+mod global_context;
+mod ignored;
 mod legacy;
 mod lookup;
 mod reads;

@@ -11,7 +11,7 @@ use crate::auth::Operation::{Alter, Describe, Write};
 use crate::auth::Resource;
 use crate::fs::Fs;
 use crate::schema::Direction::{self, Backward, Forward};
-use crate::schema::{Dialect, IMPORTS_MAX};
+use crate::schema::{Dialect, Error, IMPORTS_MAX, Language};
 
 use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
@@ -19,8 +19,11 @@ use super::call::{
 use super::lookup::{Candidate, Tolerance};
 use super::state::{Content, Document, Setting, Version};
 use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, share_ids, split};
-use super::tasks::Work;
+use super::tasks::{Printed, Work};
 use super::topic::record_of;
+
+/// A member of a config. The value false admits invalid Avro names and defaults.
+pub(super) const VALIDATE_NEW: &str = "validateNewSchemas";
 
 /// The shape that Confluent's clients can read back.
 #[derive(Deserialize, Serialize)]
@@ -36,6 +39,9 @@ struct Metadata {
 impl<F: Fs> Call<'_, F> {
     fn candidate(&self, subject: String) -> Result<Candidate, Stop> {
         let document: Document = self.body(Code::InvalidSchema)?;
+        let ignored = &self.replica.ignored;
+        ignored.log_member("schemaTagsToAdd", &document.schema_tags_to_add);
+        ignored.log_member("schemaTagsToRemove", &document.schema_tags_to_remove);
         let [id, number] = [document.id, document.version].map(|number| number.filter(|n| *n > 0));
         let dialect = Dialect::legacy_if(document.legacy_encoding == Some(true));
         let mut content = Content::from(document);
@@ -165,6 +171,22 @@ impl<F: Fs> Call<'_, F> {
         Ok(problems)
     }
 
+    fn validate_new(&self, candidate: &Candidate, printed: &Printed) -> Result<(), Stop> {
+        match &printed.as_new {
+            Err(error @ Error::Invalid(_)) if candidate.content.is(Language::Avro) => {
+                let subject = &candidate.subject;
+                match self.state.in_force(Setting::Config, subject, VALIDATE_NEW) {
+                    Some(Value::Bool(false)) => Ok(()),
+                    _ => Err(refusal!(
+                        InvalidSchema,
+                        "{error}; the config {VALIDATE_NEW}=false skips this check"
+                    )),
+                }
+            }
+            result => result.clone().map_err(Stop::from),
+        }
+    }
+
     pub(crate) fn check(&mut self, name: &str, which: Option<&str>) -> Handled {
         let candidate = self.candidate(self.subject(name, Describe)?)?;
         let only = match which.map(|which| self.version(&candidate.subject, which, false)) {
@@ -175,8 +197,8 @@ impl<F: Fs> Call<'_, F> {
             }
             only => only.transpose()?,
         };
-        self.print_candidate(&candidate, Dialect::Confluent)?
-            .as_new?;
+        let printed = self.print_candidate(&candidate, Dialect::Confluent)?;
+        self.validate_new(&candidate, &printed)?;
         let problems = self.problems(&candidate, only)?;
         Ok(Reply::Body(encode(&if self.flag("verbose") {
             json!({"is_compatible": problems.is_empty(), "messages": problems})
@@ -205,7 +227,7 @@ impl<F: Fs> Call<'_, F> {
         let printed = self.print_candidate(&candidate, Dialect::Confluent)?;
         let is_import = self.state.mode(&candidate.subject) == "IMPORT";
         if !is_import {
-            printed.as_new.clone()?;
+            self.validate_new(&candidate, &printed)?;
             self.check_next_version(&mut candidate)?;
         }
         let (text, subject) = (

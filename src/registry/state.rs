@@ -32,6 +32,10 @@ pub(super) struct Document {
     pub(super) guid: Option<String>,
     pub(super) deleted: Option<bool>,
     pub(super) legacy_encoding: Option<bool>,
+    #[serde(default)]
+    pub(super) schema_tags_to_add: Value,
+    #[serde(default)]
+    pub(super) schema_tags_to_remove: Value,
     schema: String,
     schema_type: Option<String>,
     references: Option<Vec<Reference>>,
@@ -289,17 +293,19 @@ impl State {
             .filter_map(|(_, subject, number)| self.version(subject, *number))
     }
 
-    /// A member of a setting: the subject's own, or else that of its context, or else the global one.
+    /// A member of a setting: the subject's own, or else that of its context, the registry or
+    /// the global context.
     pub(super) fn in_force(&self, setting: Setting, subject: &str, member: &str) -> Option<&Value> {
         let scopes = [
             subject.to_owned(),
             qualify(context_of(subject), ""),
             String::new(),
         ];
-        scopes.into_iter().find_map(|scope| {
+        let found = scopes.into_iter().find_map(|scope| {
             let value = self.settings.get(&(setting, scope))?.get(member);
             value.filter(|value| !value.is_null())
-        })
+        });
+        found.or_else(|| self.global_fallback(setting, member))
     }
 
     pub(super) fn level(&self, subject: &str) -> &str {

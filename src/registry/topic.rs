@@ -13,6 +13,7 @@ use crate::fs::Fs;
 use crate::schema::{Dialect, Guid};
 use crate::work::{self, Budget};
 
+use super::ignored::Ignored;
 use super::state::{Content, Document, Setting, State, Version};
 use super::subject::{DEFAULT_CONTEXT, context_of, is_in, qualify};
 
@@ -99,6 +100,7 @@ pub(super) fn record_of(version: &Version) -> SchemaRecord {
 pub(super) struct Replica {
     pub(super) state: State,
     pub(super) validated: super::validation::Cache,
+    pub(super) ignored: Ignored,
     topic_id: Option<[u8; 16]>,
     pub(super) next_offset: i64,
     /// Whether it has reached the end once.
@@ -137,6 +139,7 @@ impl Replica {
                     caller.set_schema_warnings(
                         self.state.encoding_warning(),
                         self.state.index_warning(),
+                        self.state.global_context_warning(),
                     );
                 }
                 return Ok(true);
@@ -184,9 +187,9 @@ impl Replica {
             }
             (Key::Schema(subject, number), None) => state.remove(&subject, number),
             (Key::Setting(setting, subject), Some(value)) => {
-                state
-                    .settings
-                    .insert((setting, subject), serde_json::from_slice(value)?);
+                let members = serde_json::from_slice(value)?;
+                self.ignored.log_record(setting, &members);
+                state.settings.insert((setting, subject), members);
             }
             (Key::Setting(setting, subject), None) => {
                 drop(state.settings.remove(&(setting, subject)));

@@ -158,10 +158,12 @@ impl<F: Fs> Caller<'_, F> {
         &mut self,
         encoding: Option<String>,
         indexes: Option<String>,
+        global_context: Option<String>,
     ) {
         let stats = &mut self.own_state().store.stats;
         stats.schema_warning = encoding;
         stats.schema_index_warning = indexes;
+        stats.schema_global_warning = global_context;
     }
 
     /// Runs a computation outside the event loop.

@@ -61,7 +61,7 @@ pub(super) fn profile(method: Method, path: &[&[u8]]) -> Profile {
 fn route<F: Fs>(method: Method, path: &[String], call: &mut Call<'_, F>) -> Handled {
     use Method::{Delete, Get, Post, Put};
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
-    match (method, &*path) {
+    let reply = match (method, &*path) {
         (Get, ["schemas", "ids", id, rest @ ..])
             if matches!(rest, [] | ["schema" | "subjects" | "versions"]) =>
         {
@@ -84,7 +84,7 @@ fn route<F: Fs>(method: Method, path: &[String], call: &mut Call<'_, F>) -> Hand
         (Get, ["v1", "metadata", what @ ("id" | "version")]) => Ok(call.server_metadata(what)),
         (Get, ["contexts"]) => call.list_contexts(),
         // Confluent's serializers ask before their first record, and then fall back to the topic's name.
-        (Get, ["associations", "resources", _, ..]) => Ok(Reply::Body(b"[]".to_vec())),
+        (Get, ["associations", "resources", _, ..]) => return Ok(Reply::Body(b"[]".to_vec())),
         (Post, ["schemas", "ids", id, "decode"]) => call.by_id(id, &["decode"]),
         (Post, ["schemas", "guids", guid, "decode"]) => call.by_guid(guid, &["decode"]),
         (Post, ["subjects", name]) => call.look_up(name),
@@ -113,7 +113,9 @@ fn route<F: Fs>(method: Method, path: &[String], call: &mut Call<'_, F>) -> Hand
             NoPath,
             "the schema registry has no such path for this method; /subjects lists the subjects"
         )),
-    }
+    }?;
+    call.log_ignored_parameters();
+    Ok(reply)
 }
 
 pub(super) fn serve<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> Step<F> {

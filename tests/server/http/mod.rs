@@ -7,6 +7,7 @@ mod metrics;
 pub(crate) mod registry;
 mod registry_contexts;
 mod registry_identity;
+mod registry_settings;
 mod registry_upgrade;
 mod replay;
 mod schema_ids;
