@@ -5,6 +5,8 @@ use super::table::{Entry, GROUP_TABLE, TABLE};
 
 pub(crate) const CLEANUP_POLICY: Key = key("cleanup.policy");
 pub(crate) const CONNECTIONS_MAX_REAUTH_MS: Key = key("connections.max.reauth.ms");
+pub(crate) const GROUP_MAX_SESSION_MS: Key = key("group.max.session.timeout.ms");
+pub(crate) const GROUP_MIN_SESSION_MS: Key = key("group.min.session.timeout.ms");
 pub(crate) const INITIAL_REBALANCE_DELAY_MS: Key = key("group.initial.rebalance.delay.ms");
 pub(crate) const KEY_SCHEMA_VALIDATION: Key = key("confluent.key.schema.validation");
 pub(crate) const KEY_SUBJECT_STRATEGY: Key = key("confluent.key.subject.name.strategy");

@@ -230,6 +230,8 @@ pub(super) const TABLE: &[Entry] = &[
     broker("group.consumer.heartbeat.interval.ms", number(100, 15_000), 500),
     broker("group.consumer.session.timeout.ms", number(1000, 1_800_000), 45_000),
     broker("group.initial.rebalance.delay.ms", number(0, INT_MAX), 0),
+    broker("group.max.session.timeout.ms", number(0, INT_MAX), 1_800_000),
+    broker("group.min.session.timeout.ms", number(0, INT_MAX), 6000),
     broker("group.share.delivery.count.limit", number(1, 1000), 5),
     broker("group.share.heartbeat.interval.ms", number(100, 15_000), 500),
     broker("group.share.partition.max.record.locks", number(1, 10_000), 2000),

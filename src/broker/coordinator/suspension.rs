@@ -11,6 +11,7 @@ use super::transactions::STATE;
 use crate::api::{ErrorCode, Now, RequestError};
 use crate::broker::configs::{GroupDefaults, keys};
 use crate::broker::coordinator::Coordinator;
+use crate::broker::groups::classic::SessionTimeouts;
 use crate::broker::write::state_log::StateLog;
 use crate::broker::{Broker, errors};
 use crate::clock::{Clock, earliest, stopwatch};
@@ -39,6 +40,7 @@ impl<F: Fs> Broker<F> {
         let settings = self.store.in_force(None);
         let delay_ms = settings.number(keys::INITIAL_REBALANCE_DELAY_MS);
         self.groups.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
+        self.groups.classic.session_timeouts = SessionTimeouts::new(settings);
         self.groups.configs.defaults = GroupDefaults::of(&self.store.defaults);
         self.transactions.max_timeout_ms = settings.number(keys::TRANSACTION_MAX_TIMEOUT_MS);
         self.transactions.expiration_ms = settings.number(keys::TRANSACTIONAL_ID_EXPIRATION_MS);

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use super::Groups;
-use super::classic::check_join;
 use super::heartbeat::Catalog;
 use crate::api::{
     GroupFault, Heartbeat, HeartbeatFault, Join, JoinRefusal, Joined, RequestError, quoted,
@@ -58,7 +57,8 @@ impl Groups {
             "" => self.classic.new_id(join.instance.unwrap_or(join.client)),
             id => id.into(),
         };
-        check_join(join)
+        self.classic
+            .check_join(join)
             .and_then(|()| {
                 self.heartbeat
                     .classic_join(join, &id, catalog, &self.configs, mono)

@@ -167,6 +167,28 @@ fn a_refused_consumer_is_listed_with_its_group_and_the_figures() {
 }
 
 #[test]
+fn settings_widen_the_range_of_session_timeouts_but_never_narrow_it() {
+    const INVALID_SESSION_TIMEOUT: u8 = 26;
+    for (given, allowed, warnings) in [
+        ([1000, 3_600_000], 1000..=3_600_000, 0),
+        ([10_000, 60_000], 6000..=1_800_000, 2),
+    ] {
+        let min = format!("--config=group.min.session.timeout.ms={}", given[0]);
+        let max = format!("--config=group.max.session.timeout.ms={}", given[1]);
+        let (server, _client, _dir) = start(&[&min, &max]);
+        let (first, last) = (*allowed.start(), *allowed.end());
+        let mut member = kafka(&server);
+        for timeout in [first - 1, first, last, last + 1] {
+            // Version 4 responds at once, with a member id.
+            member.send(JOIN_GROUP, 4, &join(timeout, "range"));
+            let is_refused = member.receive()[5] == INVALID_SESSION_TIMEOUT;
+            assert_eq!(is_refused, !allowed.contains(&timeout), "{timeout}");
+        }
+        assert_eq!(server.log().matches("can only widen").count(), warnings);
+    }
+}
+
+#[test]
 fn a_missing_topic_is_listed_with_the_similar_name_until_it_is_created() {
     let (server, mut client, _dir) = start(&[]);
     call(

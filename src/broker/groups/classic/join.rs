@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::consumer_protocol::for_each_assigned;
 use super::group::Group;
 use super::members::{Member, Parked, join_bytes};
-use super::{Classic, MEMBERS_MAX, SESSION_MAX, SESSION_MIN};
+use super::{Classic, MEMBERS_MAX, SESSION_MIN};
 use crate::api::{
     ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
 };
@@ -77,7 +77,7 @@ impl Classic {
             fault,
             member: join.member.into(),
         };
-        check_join(join).map_err(refused)?;
+        self.check_join(join).map_err(refused)?;
         self.check_join_room(join).map_err(refused)?;
         if !self.groups.contains_key(join.group) {
             if !join.member.is_empty() {
@@ -196,6 +196,17 @@ impl Classic {
         Ok(None)
     }
 
+    /// Whether a group may have that name, and a member that session.
+    pub(in crate::broker::groups) fn check_join(&self, join: &Join<'_>) -> Result<(), GroupFault> {
+        if join.group.is_empty() || join.group.len() > NAME_BYTES_MAX {
+            return Err(GroupFault::InvalidGroup);
+        }
+        if !self.session_timeouts.allows(join.session) {
+            return Err(GroupFault::InvalidSession);
+        }
+        Ok(())
+    }
+
     fn check_join_room(&self, join: &Join<'_>) -> Result<(), GroupFault> {
         let group = self.groups.get(join.group);
         let member = group.and_then(|group| {
@@ -231,17 +242,6 @@ impl Classic {
         }
         Ok(())
     }
-}
-
-/// Whether a group may have that name, and a member that session.
-pub(in crate::broker::groups) fn check_join(join: &Join<'_>) -> Result<(), GroupFault> {
-    if join.group.is_empty() || join.group.len() > NAME_BYTES_MAX {
-        return Err(GroupFault::InvalidGroup);
-    }
-    if !(SESSION_MIN..=SESSION_MAX).contains(&join.session) {
-        return Err(GroupFault::InvalidSession);
-    }
-    Ok(())
 }
 
 impl Group {

@@ -13,6 +13,7 @@ mod group;
 mod join;
 mod members;
 pub(super) mod migration;
+mod session_timeouts;
 pub(in crate::broker) mod stored;
 #[cfg(test)]
 mod tests;
@@ -30,9 +31,9 @@ use crate::api::{
 use crate::broker::deadlines::Deadlines;
 use group::Group;
 
-pub(super) use join::check_join;
+pub(in crate::broker) use session_timeouts::SessionTimeouts;
 
-/// Shorter session time-outs are refused: a member could not keep up its heartbeats.
+/// By default, shorter session timeouts are refused: a member could not keep up its heartbeats.
 const SESSION_MIN: Duration = Duration::from_secs(6);
 /// Longer ones are refused.
 const SESSION_MAX: Duration = Duration::from_mins(30);
@@ -62,6 +63,7 @@ pub(in crate::broker) struct Classic {
     pub(super) events: Events,
     /// `group.initial.rebalance.delay.ms`.
     pub(in crate::broker) initial_delay: Duration,
+    pub(in crate::broker) session_timeouts: SessionTimeouts,
 }
 
 impl Classic {
