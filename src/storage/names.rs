@@ -137,10 +137,6 @@ pub const CLEANED: &str = "cleaned";
 /// The name of the text file that knows the idempotent producers.
 pub const PRODUCERS: &str = "producers";
 
-/// An empty file: a repair has restored batches that the producer state does not reflect yet.
-#[cfg(feature = "cli")]
-pub(crate) const STALE_PRODUCERS: &str = "producers.stale";
-
 /// The three files of a segment, by what stands behind the base offset: every list of them is this one.
 pub const SEGMENT_SUFFIXES: [&str; 3] = ["log", "index", "timeindex"];
 

@@ -14,10 +14,8 @@ use crate::dump::directory::problem::{Loss, Problem, Rebuild, Remedy};
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Cleaned, TopicFile, first_segment, partition_dir_name};
-use crate::storage::names::{STALE_PRODUCERS, segment_file};
-use crate::storage::recovery::repair::{
-    PartitionPlan, apply, finish_interrupted, plan, reset_txn_indexes, survey,
-};
+use crate::storage::names::{PRODUCERS, segment_file};
+use crate::storage::recovery::repair::{PartitionPlan, apply, finish_interrupted, plan, survey};
 use crate::storage::segment::log_end::LogEnd;
 
 /// A running broker may remove a segment while it is read for a plan.
@@ -84,7 +82,7 @@ impl<'a> Partition<'a> {
 
     pub(super) fn repair(&self, report: &mut Report) -> io::Result<()> {
         let (writes, was) = (self.repair.writes, self.repair.was());
-        let (mut needs_plan, mut has_stale_producers) = (false, false);
+        let mut needs_plan = false;
         for problem in self.problems {
             match &problem.remedy {
                 Remedy::Manual => {}
@@ -99,7 +97,6 @@ impl<'a> Partition<'a> {
                 Remedy::Patch(_) | Remedy::Rebuild(Rebuild::Indexes(_) | Rebuild::Planned) => {
                     needs_plan = true;
                 }
-                Remedy::Rebuild(Rebuild::ProducerState) => has_stale_producers = true,
                 Remedy::Rebuild(how) => {
                     if writes {
                         self.rebuild(how)?;
@@ -111,16 +108,6 @@ impl<'a> Partition<'a> {
         // After the epochs, because it moves the records after damage to other positions.
         if needs_plan {
             self.apply_plan(report)?;
-        }
-        // After the plan, which takes the outcomes of lost markers from the old state.
-        if has_stale_producers {
-            if writes {
-                self.rebuild(&Rebuild::ProducerState)?;
-            }
-            report.line(&format!(
-                "{}: the producer state {was} reset; the next startup rebuilds it",
-                self.place
-            ));
         }
         for loss in self.problems.iter().filter_map(Problem::loss) {
             if writes && let Loss::Start(lost) | Loss::Everything(lost) = loss {
@@ -136,7 +123,6 @@ impl<'a> Partition<'a> {
             Rebuild::Indexes(_) | Rebuild::Planned => Ok(()),
             Rebuild::Remove(path) => return self.repair.remove(path),
             Rebuild::Epochs { base, batches } => return self.restamp(*base, batches),
-            Rebuild::ProducerState => return self.reset_producers(),
             Rebuild::RecoveryPoint => {
                 checkpoints.forget_recovery_point(&self.topic.name, self.number);
                 checkpoints.write_recovery_point()
@@ -147,19 +133,10 @@ impl<'a> Partition<'a> {
         written.map_err(io::Error::other)
     }
 
-    /// Stores that the producer state needs a reset. That must wait until the log is whole, which
-    /// may take another run.
-    pub(super) fn mark_producers_stale(&self) -> io::Result<()> {
-        let path = self.dir.join(STALE_PRODUCERS);
-        std::fs::write(&path, "")
-            .and_then(|()| DiskFs.sync_dir(&self.dir))
-            .map_err(at(&path))
-    }
-
-    fn reset_producers(&self) -> io::Result<()> {
-        reset_txn_indexes(&DiskFs, &self.dir).map_err(io::Error::other)?;
-        DiskFs.sync_dir(&self.dir).map_err(at(&self.dir))?;
-        self.repair.remove(&self.dir.join(STALE_PRODUCERS))
+    /// Precedes restoring batches that the snapshot may lack. The next startup replays the log.
+    pub(super) fn remove_producer_snapshot(&self) -> io::Result<()> {
+        self.repair.remove(&self.dir.join(PRODUCERS))?;
+        DiskFs.sync_dir(&self.dir).map_err(at(&self.dir))
     }
 
     fn restamp(&self, base: i64, batches: &[(u64, i32)]) -> io::Result<()> {

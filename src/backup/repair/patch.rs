@@ -292,7 +292,7 @@ impl Patch<'_> {
                 lines.push(self.quarantine(&segment, &splices)?);
             }
             if splices.iter().any(|splice| splice.has_producers) {
-                self.partition.mark_producers_stale()?;
+                self.partition.remove_producer_snapshot()?;
             }
             if has_grown {
                 let is_still_short = next_offset < segment.end_offset;

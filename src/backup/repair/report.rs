@@ -95,6 +95,14 @@ fn describe_losses(segment: &SegmentPlan, was: &str, line: &mut impl FnMut(Strin
             "the transaction of producer {id} from offset {first} {what}"
         ));
     }
+    for doubt in &segment.in_doubt {
+        let (base, id, range) = (segment.base, doubt.txn.producer.id, doubt.offsets());
+        line(format!(
+            "{base:020}.log: the transaction of producer {id} in {} has an unknown outcome: \
+             {was} moved aside; if it was committed, produce its records again",
+            offsets(range.start, range.end)
+        ));
+    }
 }
 
 pub(super) fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {

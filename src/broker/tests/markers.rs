@@ -54,10 +54,10 @@ fn damaged(transactions: &[(i16, TxnOutcome)], (position, len): (u64, usize)) ->
     Rig::start(mem, rig.settings.clone()).unwrap()
 }
 
-/// What a reader of committed records gets if it continues after damage.
+/// What a reader of committed records gets if it continues after damage; `?` where it stops early.
 fn committed(rig: &mut Rig) -> String {
     let (log, mut records, mut offset) = (log(rig), Records::new(), 0);
-    while offset < log.high_watermark() {
+    while offset < log.last_stable_offset() {
         let next = match log.read(offset, 100, 1 << 20, CrcMode::Check, &mut records) {
             Err(Error::Corrupt(damage)) => damage.next,
             read => read.unwrap().next_offset,
@@ -68,7 +68,9 @@ fn committed(rig: &mut Rig) -> String {
     let values = records
         .iter()
         .map(|stored| char::from(stored.record.value.unwrap()[0]));
-    values.collect()
+    values
+        .chain((offset < log.high_watermark()).then_some('?'))
+        .collect()
 }
 
 #[test]
@@ -84,10 +86,21 @@ fn a_marker_keeps_its_outcome_if_its_checksum_or_its_contents_survive() {
 }
 
 #[test]
-fn a_transaction_without_a_marker_is_not_committed_by_the_next_epoch() {
-    let mut rig = damaged(&[(0, Abort), (1, Commit)], WHOLE);
-    assert_eq!(committed(&mut rig), "1xy");
-    assert_eq!(committed(&mut rig.restarted()), "1xy");
+fn committed_readers_stop_before_an_unknown_outcome_at_every_start() {
+    for transactions in [
+        &[(0, Abort), (0, Commit)][..],
+        &[(0, Commit), (0, Abort)],
+        &[(0, Commit), (1, Commit)],
+        &[(0, Commit)],
+    ] {
+        let mut rig = damaged(transactions, WHOLE);
+        for _ in 0..3 {
+            rig.later(Duration::from_secs(2));
+            assert!(log(&mut rig).is_damaged());
+            assert_eq!(committed(&mut rig), "?", "{transactions:?}");
+            rig = rig.restarted();
+        }
+    }
 }
 
 #[test]
@@ -97,9 +110,9 @@ fn the_transaction_index_proves_the_abort_of_a_destroyed_marker() {
 }
 
 #[test]
-fn startup_reports_damage_that_leaves_an_outcome_unknown() {
-    let mut rig = damaged(&[(0, Abort), (0, Commit)], WHOLE);
-    assert!(log(&mut rig).is_damaged());
+fn a_destroyed_batch_between_transactions_stops_no_reader() {
+    let mut rig = damaged(&[(0, Commit), (0, Commit)], (147 + 17, 52));
+    assert_eq!(committed(&mut rig), "0xy");
 }
 
 #[test]

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use crate::api::counted;
 use crate::dump::transactions::index_faults;
-use crate::fs::{Fs, OpenMode};
+use crate::fs::Fs;
 use crate::storage::data_dir::{
     Cleaned, EpochHistory, Found, LeaderEpochs, Offsets, append_time_faults, derived_id,
     first_segment, partition_dir_name,
 };
 use crate::storage::names::{
-    APPEND_TIMES, FileKind, NOT_A_SEGMENT, PRODUCERS, STALE_PRODUCERS, file_kind, segment_file,
+    APPEND_TIMES, FileKind, NOT_A_SEGMENT, PRODUCERS, file_kind, segment_file,
 };
 use crate::storage::producers_fault;
 use crate::storage::recovery::is_possible_recovery_point;
@@ -267,12 +267,6 @@ impl<F: Fs> Partition<'_, '_, F> {
         for (base, fault) in index_faults(self.check.fs, &self.dir, self.check.pause) {
             let what = format!("{fault}; `mini-broker repair` has it rebuilt from the log");
             self.rebuildable(&format!("{base:020}.txnindex"), what, Rebuild::Planned)?;
-        }
-        let stale = self.dir.join(STALE_PRODUCERS);
-        if self.check.fs.open(&stale, OpenMode::Read).is_ok() {
-            let what =
-                "the producer state lacks restored batches until `mini-broker repair` completes";
-            self.rebuildable(STALE_PRODUCERS, what.to_owned(), Rebuild::ProducerState)?;
         }
         let fault = producers_fault(self.check.fs, &self.dir);
         if let Some(fault) = fault.map_err(Error::read(&self.dir.join(PRODUCERS)))? {

@@ -28,8 +28,6 @@ pub(crate) enum Rebuild {
     Indexes(i64),
     /// The partition's repair plan covers it: producer state and stray files.
     Planned,
-    /// Have the next start rebuild the producer state and the transaction indexes.
-    ProducerState,
     /// Remove the file. The broker writes a new one.
     Remove(PathBuf),
     /// Mark the partition's recovery point as unknown.

@@ -155,6 +155,7 @@ impl<F: Fs> Log<F> {
         let is_useful = snapshots.bytes >= least
             && self.marks.durable().offset > snapshots.stored
             && !snapshots.is_due
+            && self.in_doubt().is_none()
             && self.health.takes_appends();
         if is_useful { snapshots.bytes } else { 0 }
     }
@@ -210,7 +211,7 @@ impl<F: Fs> Log<F> {
     }
 
     fn take_producers_below(&mut self, end: i64) {
-        if self.snapshots.bytes > 0 || !self.producers.is_empty() {
+        if (self.snapshots.bytes > 0 || !self.producers.is_empty()) && self.in_doubt().is_none() {
             self.forget_idle_producers();
             self.snapshots.take(end, self.snapshot(end));
         }
@@ -284,7 +285,8 @@ impl<F: Fs> Log<F> {
     /// After [`Log::begin_close`]: writes the last snapshot to its temporary file, without a sync. The caller syncs the file system before
     /// [`Log::end_close`] renames it, and again afterwards. Returns whether it wrote one.
     pub(crate) fn stage_snapshot(&mut self) -> bool {
-        if !self.health.takes_appends() || !self.snapshots.supersede() {
+        if !self.health.takes_appends() || self.in_doubt().is_some() || !self.snapshots.supersede()
+        {
             return false;
         }
         let staged = stage(
@@ -305,7 +307,7 @@ impl<F: Fs> Log<F> {
         if is_staged && is_synced && fs.rename(&temporary(dir), &dir.join(PRODUCERS)).is_ok() {
             return;
         }
-        if self.snapshots.supersede() || is_staged {
+        if (self.snapshots.supersede() || is_staged) && self.in_doubt().is_none() {
             // The failure is logged, and only makes the next startup read more.
             drop(self.write_snapshot());
         }

@@ -1,5 +1,7 @@
 //! Transactions in a log: appending their records and markers, and the last stable offset.
 
+use std::ops::Range;
+
 use super::Log;
 use super::producers::transactions::OpenTxn;
 use crate::format::Layout;
@@ -11,11 +13,20 @@ use crate::storage::Error;
 use crate::storage::names::{TXN_INDEX, segment_file};
 
 impl<F: Fs> Log<F> {
-    /// The first offset of the oldest open transaction, or the high watermark if there is none. Never below the log start.
+    /// The first offset of the oldest transaction that is open or in doubt, or the high watermark if there is none. Never below the log start.
     pub(crate) fn last_stable_offset(&self) -> i64 {
-        let end = self.high_watermark();
+        let end = self
+            .in_doubt()
+            .map_or(self.high_watermark(), |offsets| offsets.start);
         let first = self.producers.transactions.first_unstable();
         first.map_or(end, |first| first.max(self.earliest).min(end))
+    }
+
+    /// The untrimmed offsets with transactions whose outcome damage has destroyed. While there are
+    /// any, no producer snapshot is written: it would pass for proof of an outcome.
+    pub(crate) fn in_doubt(&self) -> Option<Range<i64>> {
+        let offsets = self.producers.transactions.in_doubt.as_ref()?;
+        (self.earliest < offsets.end).then(|| offsets.start.max(self.earliest)..offsets.end)
     }
 
     /// The offset at which a reader with this isolation level stops.

@@ -49,6 +49,13 @@ impl<F: Fs> Log<F> {
             Some((entry, None)) => return Ok((None, entry.last_offset)),
             None => return Ok((None, offset)),
         };
+        if head.attributes.is_transactional()
+            && self
+                .in_doubt()
+                .is_some_and(|offsets| offsets.contains(&offset))
+        {
+            return Ok((Some("open"), entry.last_offset));
+        }
         let open = self
             .open_transaction(head.producer_id)
             .filter(|open| open.first_offset <= offset);

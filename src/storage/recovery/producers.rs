@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::{ControlFlow, RangeInclusive};
 
-use crate::format::Layout;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::{DecodeError, Layout};
 use crate::fs::{Fs, OpenMode, ReadAt, may_be_transient, read_file};
 use crate::record::TxnOutcome;
 
-use super::txn_audit::{Loss, audit};
+use super::txn_audit::{Audit, audit};
 use crate::storage::Error;
 use crate::storage::data_dir::append_times::last_append_by_file;
 use crate::storage::data_dir::remove_if_there;
@@ -179,7 +179,7 @@ impl<F: Fs> Log<F> {
         let bases: Vec<i64> = sealed.chain([self.active.base]).collect();
         let mut producers = std::mem::take(&mut self.producers);
         let mut result = Ok(());
-        let mut losses = None;
+        let mut audited = None;
         let config = self.config;
         for base in bases {
             let active = (base == self.active.base).then_some(self.active.last_append_ms);
@@ -187,14 +187,15 @@ impl<F: Fs> Log<F> {
             let appended_ms = active.or(sealed).or(Some(now_ms));
             let mut damaged = Vec::new();
             let read = self.with_log_view(base, |log, view, window| {
-                each_batch(view, window, from, |found| {
+                let has_open = !producers.transactions.open().is_empty();
+                log.each_batch(view, window, from, has_open, |found| {
                     let transactions = &mut producers.transactions;
                     let (head, batch) = match found {
                         Ok(batch) => batch,
                         Err(bad) => {
                             if !transactions.open().is_empty() {
                                 damaged.push(bad);
-                                log.restore_markers(transactions, base, &bad, &mut losses)?;
+                                log.restore_markers(transactions, base, &bad, &mut audited)?;
                             }
                             return Ok(ControlFlow::Continue(()));
                         }
@@ -242,26 +243,50 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Applies the markers that `repair` would restore in a damaged range, and logs the transactions that it affects. The first call audits the
-    /// partition, and keeps the result in `losses`.
+    /// Applies the markers that `repair` would restore in a damaged range, and holds back the
+    /// transactions whose outcome is unknown. The first call stores its audit in `audited`.
     fn restore_markers(
         &self,
         transactions: &mut Transactions,
         base: i64,
         bad: &Stretch,
-        losses: &mut Option<Vec<Loss>>,
+        audited: &mut Option<Audit>,
     ) -> io::Result<()> {
-        if losses.is_none() {
-            *losses = Some(audit(&self.context.fs, &self.dir, self.marks.next(), true)?.losses);
+        let found = match audited {
+            Some(found) => found,
+            None => audited.insert(audit(&self.context.fs, &self.dir, self.marks.next(), true)?),
+        };
+        let lost = bad.offset..bad.next_offset;
+        for doubt in found
+            .in_doubt
+            .values()
+            .filter(|doubt| doubt.is_caused_by(&lost))
+        {
+            let (id, offsets) = (doubt.txn.producer.id, doubt.offsets());
+            if offsets.end > self.earliest {
+                log::error!(
+                    "{}: the outcome of the transaction of producer {id} is unknown, so readers of \
+                     committed records stop at offset {}; stop the broker and run \
+                     `mini-broker repair DIR`, with `--from BACKUP` if you have one",
+                    self.label(),
+                    offsets.start
+                );
+                transactions.hold_back(offsets);
+            }
+            // Otherwise it may still be running, and needs its marker from the coordinator.
+            if doubt.has_ended {
+                transactions.close_without_outcome(id);
+            }
         }
-        let is_here = |loss: &&Loss| (bad.offset..bad.next_offset).contains(&loss.offset);
-        for loss in losses.iter().flatten().filter(is_here) {
+        for loss in found
+            .losses
+            .iter()
+            .filter(|loss| lost.contains(&loss.offset))
+        {
             let what = match loss.restore {
                 Some(TxnOutcome::Commit) => "lost its marker and counts as committed",
                 Some(TxnOutcome::Abort) => "lost its marker and counts as aborted",
-                None => {
-                    "may have lost records or its marker; without a marker it gets the producer's next outcome"
-                }
+                None => "may have lost records or its marker",
             };
             log::error!(
                 "{} is damaged at offset {}: the transaction of producer {} from offset {} {what}",
@@ -359,7 +384,8 @@ impl<F: Fs> Log<F> {
         let segment = self.floor_base(*next);
         let mut reached = self.next_base(segment).unwrap_or(end);
         self.with_log_view(segment, |log, view, window| {
-            each_batch(view, window, *next, |found| {
+            let has_open = !replayed.open().is_empty();
+            log.each_batch(view, window, *next, has_open, |found| {
                 let (head, batch) = match found {
                     Ok(batch) => batch,
                     Err(bad) if bad.offset >= end || replayed.open().is_empty() => {
@@ -390,56 +416,60 @@ impl<F: Fs> Log<F> {
         *next = reached.min(end);
         Ok(())
     }
-}
 
-/// Calls `show` for a segment's batches, and for damage that lost offsets, from an offset until it breaks. Returns the bytes of these batches.
-fn each_batch<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
-    from: i64,
-    mut show: impl FnMut(Result<(&BatchHead, &[u8]), Stretch>) -> io::Result<ControlFlow<()>>,
-) -> io::Result<u64> {
-    let bounds = &view.bounds;
-    if bounds.layout != Layout::V3 {
-        return Ok(0);
-    }
-    let is_before = |relative: u32| bounds.base + i64::from(relative) < from;
-    let (rows, _) = view.index.partition_point(|row| is_before(row.relative));
-    let row = rows.checked_sub(1).and_then(|last| view.index.get(last));
-    let (mut position, mut expected) = (0, bounds.base);
-    if let Some(row) = row
-        && bounds.is_met(window, row, bounds.base)?
-    {
-        position = u64::from(row.position);
-    }
-    let mut bytes = 0;
-    while position < view.limit {
-        // A batch that a power cut damaged is not stored: its producer may send it again.
-        let good = bounds.good_entry(window, position, expected)?;
-        if let Ok(entry) = good.map(|(entry, _)| entry) {
-            let batch = window.slice(position, u64::from(entry.length))?;
-            if let Ok(head) = BatchHead::parse(batch)
-                && head.base_offset >= from
-            {
-                bytes += u64::from(entry.length);
-                if show(Ok((&head, batch)))?.is_break() {
-                    break;
-                }
-            }
-            position += u64::from(entry.length);
-            expected = entry.last_offset + 1;
-            continue;
+    /// Calls `show` for a segment's batches and lost offsets, from an offset until it breaks. Returns
+    /// the bytes of these batches. Damage can hide a segment's format, so other formats are read too
+    /// if the caller `has_open` transactions.
+    fn each_batch(
+        &self,
+        view: &View<'_, F>,
+        window: &mut Window<'_>,
+        from: i64,
+        has_open: bool,
+        mut show: impl FnMut(Result<(&BatchHead, &[u8]), Stretch>) -> io::Result<ControlFlow<()>>,
+    ) -> io::Result<u64> {
+        let bounds = view.bounds;
+        if bounds.layout != Layout::V3 && !has_open {
+            return Ok(0);
         }
-        let mut walk = Walk::new(*bounds, position, expected);
-        match walk.step(window, view.index)? {
-            Step::Damage(bad) => {
-                (position, expected) = (bad.next_position, bad.next_offset);
-                if bad.next_offset > bad.offset.max(from) && show(Err(bad))?.is_break() {
-                    break;
+        let is_before = |relative: u32| bounds.base + i64::from(relative) < from;
+        let (rows, _) = view.index.partition_point(|row| is_before(row.relative));
+        let start = match rows.checked_sub(1).and_then(|last| view.index.get(last)) {
+            Some(row) if bounds.is_met(window, row, bounds.base)? => row.position.into(),
+            _ => 0,
+        };
+        let (mut walk, mut bytes) = (Walk::new(bounds, start, bounds.base), 0);
+        loop {
+            let flow = match walk.step(window, view.index)? {
+                Step::Entry { position, head }
+                    if bounds.layout == Layout::V3 && head.first_offset >= from =>
+                {
+                    let batch = window.entry(position, &head)?;
+                    let Ok(head) = BatchHead::parse(batch) else {
+                        continue;
+                    };
+                    bytes += u64::from(head.length);
+                    show(Ok((&head, batch)))?
                 }
+                // A batch that a power cut damaged is not stored: its producer may send it again.
+                Step::Damage(bad) if bad.next_offset > bad.offset.max(from) => show(Err(bad))?,
+                Step::Entry { .. } | Step::Damage(_) => continue,
+                Step::End => break,
+            };
+            if flow.is_break() {
+                return Ok(bytes);
             }
-            Step::Entry { .. } | Step::End => break,
         }
+        if walk.expected().max(from) < bounds.upper && self.may_lack_records(bounds.base) {
+            let missing = Stretch {
+                position: view.limit,
+                offset: walk.expected(),
+                next_offset: bounds.upper,
+                next_position: view.limit,
+                error: DecodeError::Incomplete(HEAD_BYTES as u64),
+            };
+            return show(Err(missing)).map(|_| bytes);
+        }
+        Ok(bytes)
     }
-    Ok(bytes)
 }

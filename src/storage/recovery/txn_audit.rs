@@ -2,6 +2,7 @@
 //!
 //! It compares the indexes with the abort markers, and finds the transactions that were open where offsets are lost. If such a transaction lost its
 //! marker, the producer's next marker would end it, perhaps with the other outcome. The remains of the marker, or an index that covers the loss, have the true one.
+//! Without such proof, the transaction is in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,7 +10,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use crate::format::Layout;
-use crate::format::batch::{BATCH_BYTES_MAX, BatchHead, HEAD_BYTES, marker, marker_outcome};
+use crate::format::batch::{BATCH_BYTES_MAX, BatchHead, marker, marker_outcome};
 use crate::fs::{Fs, OpenMode, read_file};
 use crate::ordered::SharedSort;
 use crate::record::{ProducerEpoch, TxnOutcome};
@@ -19,7 +20,7 @@ use crate::storage::log::producers::transactions::OpenTxn;
 use crate::storage::log::producers::{Producers, SNAPSHOT_BYTES_MAX};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, log_sizes, segment_file, txn_index_base};
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
-use crate::storage::segment::walk::{Step, Walk, detect_bounds};
+use crate::storage::segment::walk::{Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
 
 /// The size of a marker, and the positions of its CRC and of its base and max timestamps.
@@ -57,18 +58,62 @@ impl Loss {
     }
 }
 
+/// A transaction that may have ended in lost offsets, with an outcome that nothing proves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct InDoubt {
+    pub(crate) txn: OpenTxn,
+    hole: Range<i64>,
+    /// Whether the producer's later batches are known to belong to another transaction.
+    pub(super) has_ended: bool,
+}
+
+impl InDoubt {
+    /// The offsets in which the producer's batches have an unknown outcome.
+    pub(crate) fn offsets(&self) -> Range<i64> {
+        self.txn.first_offset..self.hole.start
+    }
+
+    pub(super) fn includes(&self, head: &BatchHead) -> bool {
+        head.attributes.is_transactional()
+            && head.producer_id == self.txn.producer.id
+            && self.offsets().contains(&head.base_offset)
+    }
+
+    pub(super) fn is_caused_by(&self, lost: &Range<i64>) -> bool {
+        self.hole.start.max(lost.start) < self.hole.end.min(lost.end)
+    }
+}
+
 /// What an audit found.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     /// What is wrong with the index of a segment.
     pub(crate) faults: BTreeMap<i64, String>,
     pub(crate) losses: Vec<Loss>,
+    /// By producer id and first lost offset.
+    pub(super) in_doubt: BTreeMap<(i64, i64), InDoubt>,
+}
+
+impl Audit {
+    fn add_doubt(&mut self, txn: OpenTxn, hole: Range<i64>, has_ended: bool) {
+        let key = (txn.producer.id, hole.start);
+        self.in_doubt.insert(
+            key,
+            InDoubt {
+                txn,
+                hole,
+                has_ended,
+            },
+        );
+    }
 }
 
 /// A transaction that is open at this point of the scan.
 struct Scanned {
     txn: OpenTxn,
     timestamp: i64,
+    /// The offset of its last batch.
+    last_offset: i64,
     /// The offsets that were lost since its last batch.
     hole: Option<Range<i64>>,
 }
@@ -88,6 +133,10 @@ struct Scan {
     taken: BTreeSet<i64>,
     open: BTreeMap<i64, Scanned>,
     next_offset: i64,
+    /// The log has reached this offset.
+    end: i64,
+    /// The last damaged offsets that are known to have held no marker.
+    without_marker: Range<i64>,
 }
 
 /// Audits a partition whose log reached at least `end`. Unless it `has_damage`, one without a `.txnindex` is not read.
@@ -98,7 +147,10 @@ pub(crate) fn audit<F: Fs>(fs: &F, dir: &Path, end: i64, has_damage: bool) -> io
         return Ok(Audit::default());
     }
     let logs = log_sizes(&entries);
-    let mut scan = Scan::default();
+    let mut scan = Scan {
+        end,
+        ..Scan::default()
+    };
     scan.load(fs, dir, &indexes);
     scan.next_offset = logs.keys().next().copied().unwrap_or(0);
     scan.floor = scan.floor.max(scan.next_offset).max(cleaned_end(fs, dir));
@@ -106,7 +158,7 @@ pub(crate) fn audit<F: Fs>(fs: &F, dir: &Path, end: i64, has_damage: bool) -> io
     for ((&base, &size), upper) in logs.iter().zip(uppers) {
         scan.segment(fs, dir, base..upper, size)?;
     }
-    Ok(scan.finish(end))
+    Ok(scan.finish())
 }
 
 /// Finds the marker of a producer that has the same CRC as the damaged bytes, or the same bytes after the CRC. A header holds the timestamp twice, so
@@ -126,6 +178,15 @@ fn identify_marker(damaged: &[u8], producer: ProducerEpoch) -> Option<(BatchHead
         }
     }
     None
+}
+
+/// Whether damaged bytes were a single batch of records: its header accounts for all lost bytes and
+/// offsets, and is not that of a marker.
+fn is_data_batch(head: &BatchHead, bad: &Stretch) -> bool {
+    let bytes = bad.next_position - bad.position;
+    u64::from(head.length) == bytes
+        && i64::from(head.last_offset_delta) + 1 == bad.next_offset - bad.offset
+        && (bytes != MARKER_BYTES || !head.attributes.is_control() && head.base_sequence > 0)
 }
 
 impl Scan {
@@ -181,7 +242,7 @@ impl Scan {
         let Some(bounds) = detect_bounds(&mut window, base, offsets.end, &rows)? else {
             return Ok(());
         };
-        if bounds.layout != Layout::V3 {
+        if bounds.layout != Layout::V3 && self.open.is_empty() {
             self.skip_to(base);
             self.next_offset = offsets.end;
             return Ok(());
@@ -194,40 +255,45 @@ impl Scan {
                     self.skip_to(head.first_offset);
                     self.next_offset = head.last_offset + 1;
                     let batch = window.slice(position, u64::from(head.length))?;
-                    if let Ok(head) = BatchHead::parse(batch)
+                    if bounds.layout == Layout::V3
+                        && let Ok(head) = BatchHead::parse(batch)
                         && head.attributes.is_transactional()
                     {
                         self.batch(base, &head, marker_outcome(&head, batch));
                     }
                 }
                 Step::Damage(bad) => {
-                    if (self.floor..bad.next_offset).contains(&bad.offset)
-                        && bad.next_offset < i64::MAX
-                        && self.restore_marker(
-                            base,
-                            bad.offset,
-                            window.slice(bad.position, MARKER_BYTES)?,
-                        )
-                    {
-                        continue;
-                    }
-                    // The header of a damaged batch is usually intact, and may be all there is of its transaction so far.
-                    if let Ok(head) =
-                        BatchHead::parse(window.slice(bad.position, HEAD_BYTES as u64)?)
-                        && head.attributes.is_transactional()
-                        && !self.open.contains_key(&head.producer_id)
-                    {
-                        let txn = OpenTxn {
-                            producer: head.producer(),
-                            first_offset: bad.offset,
-                        };
-                        self.found.losses.push(Loss::new(txn, bad.offset, None, 0));
-                    }
-                    if bad.offset < self.floor && bad.next_offset < i64::MAX {
-                        self.note_hole(bad.offset..bad.next_offset);
-                    }
+                    self.damage(base, bad, window.slice(bad.position, MARKER_BYTES)?)
                 }
             }
+        }
+    }
+
+    /// `remains` are the first of the damaged bytes.
+    fn damage(&mut self, base: i64, mut bad: Stretch, remains: &[u8]) {
+        if bad.next_offset == i64::MAX {
+            bad.next_offset = self.end;
+        }
+        if (self.floor..bad.next_offset).contains(&bad.offset)
+            && self.restore_marker(base, bad.offset, remains)
+        {
+            return;
+        }
+        // The header of a damaged batch is usually intact, and may be all there is of its transaction so far.
+        if let Ok(head) = BatchHead::parse(remains) {
+            if is_data_batch(&head, &bad) {
+                self.without_marker = bad.offset..bad.next_offset;
+            }
+            if head.attributes.is_transactional() && !self.open.contains_key(&head.producer_id) {
+                let txn = OpenTxn {
+                    producer: head.producer(),
+                    first_offset: bad.offset,
+                };
+                self.found.losses.push(Loss::new(txn, bad.offset, None, 0));
+            }
+        }
+        if bad.offset < self.floor {
+            self.note_hole(bad.offset..bad.next_offset);
         }
     }
 
@@ -275,12 +341,31 @@ impl Scan {
             self.found.losses.push(loss);
             false
         });
+        for Scanned { txn, .. } in self.open.values() {
+            if hole != self.without_marker && !self.excludes_abort(*txn, &hole) {
+                self.found.add_doubt(*txn, hole.clone(), false);
+            }
+        }
+    }
+
+    /// Whether an abort in this hole would have been listed, or compaction would have removed its
+    /// records.
+    fn excludes_abort(&self, txn: OpenTxn, hole: &Range<i64>) -> bool {
+        hole.end <= self.covered.max(self.floor) || self.has_ended_before_snapshot(txn)
+    }
+
+    fn has_ended_before_snapshot(&self, txn: OpenTxn) -> bool {
+        let open = self.open_at_covered.get(&txn.producer.id);
+        txn.first_offset < self.covered
+            && open.is_none_or(|open| open.first_offset > txn.first_offset)
     }
 
     fn batch(&mut self, base: i64, head: &BatchHead, outcome: Option<TxnOutcome>) {
         let (producer @ ProducerEpoch { id, epoch }, offset) = (head.producer(), head.base_offset);
         if let Some(Scanned {
-            txn, hole: Some(_), ..
+            txn,
+            hole: Some(hole),
+            ..
         }) = self.open.get(&id)
         {
             // Only a marker has a higher epoch than the batches of its transaction.
@@ -295,24 +380,41 @@ impl Scan {
                 .into_iter()
                 .chain(open)
                 .any(|first| txn.first_offset < first && first <= offset);
-            self.report(id, is_new_epoch || has_successor);
+            // Records that compaction has kept are committed, whatever the next marker says.
+            let is_compacted = hole.end <= self.floor && *hole != self.without_marker;
+            let is_over =
+                offset >= self.covered && (is_compacted || self.has_ended_before_snapshot(*txn));
+            self.report(id, is_new_epoch || has_successor || is_over);
         }
         let Some(outcome) = outcome else {
             let txn = OpenTxn {
                 producer,
                 first_offset: offset,
             };
-            self.open.entry(id).or_insert(Scanned {
+            let scanned = self.open.entry(id).or_insert(Scanned {
                 txn,
                 timestamp: head.max_timestamp,
+                last_offset: offset,
                 hole: None,
             });
+            scanned.last_offset = offset;
             return;
         };
-        let has_records = self.open.remove(&id).is_some();
+        let ended = self.open.remove(&id);
+        // A producer whose commit raises its epoch has only one transaction in each epoch.
+        if let Some(ended) = &ended
+            && outcome == TxnOutcome::Commit
+            && epoch > ended.txn.producer.epoch
+        {
+            let inside = (id, ended.txn.first_offset)..(id, ended.last_offset);
+            self.found
+                .in_doubt
+                .extract_if(inside, |_, _| true)
+                .for_each(drop);
+        }
         if outcome == TxnOutcome::Abort
             && self.listed.remove(&(id, offset)).is_none()
-            && has_records
+            && ended.is_some()
             && (self.floor..self.covered).contains(&offset)
         {
             self.fault(
@@ -322,7 +424,7 @@ impl Scan {
         }
     }
 
-    /// Reports the loss of a producer's open transaction. One that `has_ended` gets a marker: a commit if an abort would have been listed.
+    /// Reports the loss of a producer's open transaction. One that `has_ended` gets a commit marker, or is in doubt.
     fn report(&mut self, id: i64, has_ended: bool) {
         let Some(scanned) = self.open.get_mut(&id) else {
             return;
@@ -330,32 +432,27 @@ impl Scan {
         let Some(hole) = scanned.hole.take() else {
             return;
         };
-        let free = has_ended
+        let Scanned { txn, timestamp, .. } = *scanned;
+        let free = (has_ended && self.excludes_abort(txn, &hole))
             .then(|| hole.clone().find(|offset| self.taken.insert(*offset)))
             .flatten();
-        // Compaction leaves no aborted record.
-        let outcome = if hole.end <= self.covered.max(self.floor) {
-            TxnOutcome::Commit
-        } else {
-            TxnOutcome::Abort
-        };
-        let (offset, restore) = free.map_or((hole.start, None), |free| (free, Some(outcome)));
-        let loss = Loss::new(scanned.txn, offset, restore, scanned.timestamp);
+        let restore = free.map(|_| TxnOutcome::Commit);
+        let loss = Loss::new(txn, free.unwrap_or(hole.start), restore, timestamp);
         self.found.losses.push(loss);
         if has_ended {
             self.open.remove(&id);
+            if restore.is_none() {
+                self.found.add_doubt(txn, hole, true);
+            }
         }
     }
 
-    fn finish(mut self, end: i64) -> Audit {
-        self.skip_to(end);
+    fn finish(mut self) -> Audit {
+        self.skip_to(self.end);
         let open: Vec<OpenTxn> = self.open.values().map(|scanned| scanned.txn).collect();
         for txn in open {
             // The coordinator ends the others at the next start.
-            let (id, first_offset) = (txn.producer.id, txn.first_offset);
-            let at_covered = self.open_at_covered.get(&id);
-            let was_open = at_covered.is_some_and(|open| open.first_offset <= first_offset);
-            self.report(id, first_offset < self.covered && !was_open);
+            self.report(txn.producer.id, self.has_ended_before_snapshot(txn));
         }
         for ((_, offset), (base, _)) in std::mem::take(&mut self.listed) {
             // A running broker may have indexed more since its log was listed. Entries after the snapshot may be torn, and startup replaces them.

@@ -1,6 +1,7 @@
 //! What counts as damage, and `repair --from`.
 
 mod kinds;
+mod markers;
 mod proofs;
 mod rot;
 

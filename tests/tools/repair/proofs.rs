@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::{
     COMPACTED, duplicate, expect, files, logs, made_by, ok, put, repair_from, session, stored,
-    transact, wait_for_compaction, zero,
+    wait_for_compaction, zero,
 };
 use crate::harness::BINARY;
 use crate::setup::{Dir, edit, str};
@@ -252,49 +252,6 @@ fn a_loss_that_the_backup_covers_in_part_stays_damage() {
     assert!(repair_from(1, &dir, &backup).contains("offsets 5 to 9"));
     assert!(logs(&dir) == logs(&backup));
     expect(1, &["verify", str(&dir.data)]);
-}
-
-#[test]
-fn a_restored_marker_corrects_the_outcome_that_a_start_has_guessed() {
-    let dir = orders("record.version=3 index.interval.bytes=1", 0);
-    session(&dir, |client| {
-        transact(client, "orders", 0..1, "COMMIT");
-        transact(client, "orders", 1..2, "ABORT");
-        put(client, "orders", 2..3, "plain");
-    });
-    let values = || session(&dir, |client| client.list("READ orders 0 as=value").1);
-    let (expected, backup) = (values(), made_by("backup", &dir));
-    zero(&dir.log(0), BATCH..BATCH + 78);
-    fs::remove_file(dir.file("producers")).unwrap();
-    session(&dir, |_| {});
-    repair_from(0, &dir, &backup);
-    assert_eq!(values(), expected);
-}
-
-#[test]
-fn the_next_repair_resets_the_producer_state_that_an_unfinished_one_has_left() {
-    let dir = orders("record.version=3 index.interval.bytes=1", 0);
-    let backup = session(&dir, |client| {
-        transact(client, "orders", 0..1, "COMMIT");
-        transact(client, "orders", 1..2, "ABORT");
-        let backup = made_by("backup", &dir);
-        put(client, "orders", 2..5, "plain");
-        backup
-    });
-    let values = || session(&dir, |client| client.list("READ orders 0 as=value").1);
-    let expected = values();
-    let newer = fs::read(dir.log(0)).unwrap().len() - BATCH - 10;
-    zero(&dir.log(0), BATCH..BATCH + 78);
-    fs::remove_file(dir.file("producers")).unwrap();
-    session(&dir, |_| {});
-    // Damage that the backup lacks stops the repair between the rename and the reset.
-    edit(&dir.log(0), |log| log[newer] ^= 1);
-    repair_from(1, &dir, &backup);
-    edit(&dir.log(0), |log| log[newer] ^= 1);
-    assert!(expect(1, &["verify", str(&dir.data)]).contains("producers.stale"));
-    repair_from(0, &dir, &backup);
-    assert_eq!(values(), expected);
-    expect(0, &["verify", str(&dir.data)]);
 }
 
 #[test]

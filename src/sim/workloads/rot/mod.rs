@@ -75,6 +75,14 @@ fn read(machine: &mut Machine, protocol: Protocol, topic: &'static str, end: i64
     })
 }
 
+fn last_stable_offset(machine: &mut Machine, topic: &str) -> i64 {
+    let request = format!("OFFSETS {topic}/0");
+    let rows = run(machine, async move |client| {
+        client.listing(&request).await.unwrap()
+    });
+    numbers(&rows[0])[2]
+}
+
 /// A file of partition 0, with its original bytes.
 struct Original {
     path: PathBuf,
@@ -209,7 +217,7 @@ async fn fill(client: &mut Connection) {
         let arguments = format!("{topic} segment.bytes=1500 index.interval.bytes={interval}");
         client.ensure_topic(&arguments).await.unwrap();
     }
-    let mut producer = Producer::new("rot", true, 60_000);
+    let mut producer = Producer::new("rot", sim.one_in(2), 60_000);
     producer.init(kafka).await.unwrap();
     let value = || format!("value-{}", sim.random(0..i64::MAX));
     for round in 0..12 {
@@ -246,11 +254,7 @@ struct Truth {
 
 impl Truth {
     fn of(machine: &mut Machine, topic: &'static str) -> Self {
-        let request = format!("OFFSETS {topic}/0");
-        let rows = run(machine, async move |client| {
-            client.listing(&request).await.unwrap()
-        });
-        let end = numbers(&rows[0])[2];
+        let end = last_stable_offset(machine, topic);
         let [committed, all] =
             [Protocol::Read, Protocol::Kafka].map(|protocol| read(machine, protocol, topic, end));
         assert!(!all.records.is_empty() && all.errors.is_empty());
@@ -263,15 +267,17 @@ impl Truth {
     }
 
     /// Reads the topic, and returns whether a record was lost.
-    fn check(
-        &self,
-        machine: &mut Machine,
-        protocol: Protocol,
-        at_risk: &Range<i64>,
-        was_killed: bool,
-    ) -> bool {
-        let got = read(machine, protocol, self.topic, self.end);
+    fn check(&self, machine: &mut Machine, protocol: Protocol, at_risk: &Range<i64>) -> bool {
         let is_kafka = matches!(protocol, Protocol::Kafka | Protocol::Share);
+        let stable = last_stable_offset(machine, self.topic).min(self.end);
+        let end = if is_kafka { self.end } else { stable };
+        let got = read(machine, protocol, self.topic, end);
+        if stable < self.end {
+            // Readers may stop only at a damaged transaction, and the operator must hear of it.
+            let findings = stored_state(&machine.sim).findings;
+            assert!(findings.iter().any(|place| place.topic == self.topic));
+            assert!(stable < at_risk.end && at_risk.start < stable + TXN_OFFSETS);
+        }
         let expected = &if is_kafka { &self.all } else { &self.committed }.records;
         let context = format!("{protocol:?} of {}, damaged in {at_risk:?}", self.topic);
         assert!(
@@ -281,15 +287,11 @@ impl Truth {
         for record in &got.records {
             assert!(expected.contains(record), "{context}: wrong {record:?}");
         }
-        for (offset, _) in expected.iter().filter(|it| !got.records.contains(it)) {
-            // Without a later snapshot and its index, a transaction that lost its marker can count
-            // as aborted (docs/internals/format.md#lost-markers). The error is then at the marker.
-            let lacks_evidence = was_killed || at_risk.end == i64::MAX;
-            let may_be_aborted = self.topic == "txn" && !is_kafka && lacks_evidence;
-            let marker = offset - offset % TXN_OFFSETS + TXN_OFFSETS - 1;
-            let is_covered = |range: &Range<i64>| {
-                range.contains(offset) || may_be_aborted && range.contains(&marker)
-            };
+        for (offset, _) in expected
+            .iter()
+            .filter(|it| it.0 < end && !got.records.contains(it))
+        {
+            let is_covered = |range: &Range<i64>| range.contains(offset);
             assert!(is_covered(at_risk), "{context}: intact {offset} is missing");
             // Queues report damage to the operator instead.
             let is_reported = matches!(protocol, Protocol::Share | Protocol::Take)
@@ -312,6 +314,11 @@ fn run_seed(seed: u64) {
         0 => machine.stop(),
         1 => sim.crash(Crash::Kill),
         _ => {}
+    }
+    if seed % 3 < 2 && sim.one_in(2) {
+        // Startup must then take every outcome from the log.
+        let snapshot = Path::new("/data/txn-0/producers");
+        sim.disk.borrow().files.remove_file(snapshot).unwrap();
     }
     let at_risk = TOPICS.map(|topic| {
         let is_txn_index_damaged = sim.one_in(2) && damage_index(&sim, topic);
@@ -343,7 +350,7 @@ fn run_seed(seed: u64) {
                 Protocol::Share | Protocol::Take | Protocol::Consume
             );
             if !(has_position && truth.topic.starts_with('_')) {
-                has_lost |= truth.check(machine, protocol, at_risk, seed % 3 == 1);
+                has_lost |= truth.check(machine, protocol, at_risk);
             }
         }
         if let Some(findings) = &findings {

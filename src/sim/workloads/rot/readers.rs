@@ -12,10 +12,12 @@ use crate::protocol::wire::messages::share_groups::{
 };
 use crate::sim::batch::{self, Message};
 use crate::sim::connection::{Connection, Error, Result, check, numbers};
+use crate::sim::workloads::transactions::client::fetch as fetch_committed;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
     Kafka,
+    KafkaCommitted,
     Share,
     Fetch,
     Read,
@@ -26,8 +28,9 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Kafka,
+        Self::KafkaCommitted,
         Self::Share,
         Self::Fetch,
         Self::Read,
@@ -79,7 +82,7 @@ impl Received {
 pub(super) async fn read(
     client: &mut Connection,
     protocol: Protocol,
-    topic: &str,
+    topic: &'static str,
     end: i64,
 ) -> Received {
     let (mut got, mut offset, mut retries) = (Received::default(), 0, 0);
@@ -116,7 +119,7 @@ pub(super) async fn read(
 async fn read_once(
     client: &mut Connection,
     protocol: Protocol,
-    topic: &str,
+    topic: &'static str,
     offset: i64,
     got: &mut Received,
 ) -> Result<i64> {
@@ -127,6 +130,11 @@ async fn read_once(
                 .await
                 .remove(0)?;
             return Ok(got.add_entries(&bytes, offset));
+        }
+        Protocol::KafkaCommitted => {
+            let (records, next, _) = fetch_committed(client, (topic, 0), offset, max_bytes).await?;
+            got.records.extend(records);
+            return Ok(next);
         }
         Protocol::Fetch => {
             let version = client.sim.pick(&["", "version=3", "version=3"]);

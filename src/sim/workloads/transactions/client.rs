@@ -204,7 +204,7 @@ impl Producer {
 type Page = (Vec<(i64, Message)>, i64, i64);
 
 /// A `read_committed` Fetch, filtered as Kafka's clients do it.
-async fn fetch(
+pub(in crate::sim) async fn fetch(
     client: &mut Connection,
     (topic, partition): Partition,
     from: i64,

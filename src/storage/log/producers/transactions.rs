@@ -11,6 +11,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use super::txn_index::{Aborted, Page, TxnIndex};
 use crate::format::batch::{BatchHead, marker_outcome};
@@ -69,6 +70,8 @@ pub(in crate::storage) struct Transactions {
     open: BTreeMap<i64, OpenTxn>,
     /// First offsets of `open` and `unpublished`.
     unstable: BTreeSet<i64>,
+    /// Spans the batches whose outcome damage has destroyed. Each startup finds them again.
+    pub(in crate::storage) in_doubt: Option<Range<i64>>,
     /// Marker offset and first offset of transactions whose marker readers cannot see yet.
     unpublished: VecDeque<(i64, i64)>,
     pub(in crate::storage) indexes: BTreeMap<i64, TxnIndex>,
@@ -134,6 +137,19 @@ impl Transactions {
             first_offset,
         });
         self.unstable.insert(open.first_offset);
+    }
+
+    /// Adds offsets to those in doubt.
+    pub(in crate::storage) fn hold_back(&mut self, offsets: Range<i64>) {
+        let all = self.in_doubt.get_or_insert(offsets.clone());
+        *all = all.start.min(offsets.start)..all.end.max(offsets.end);
+    }
+
+    /// Separates a transaction in doubt from its producer's next one.
+    pub(in crate::storage) fn close_without_outcome(&mut self, producer_id: i64) {
+        if let Some(open) = self.open.remove(&producer_id) {
+            self.unstable.remove(&open.first_offset);
+        }
     }
 
     /// Readers can see the markers below `end`.

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::format::batch::entry_head;
+use crate::format::Layout;
+use crate::format::batch::{BatchHead, entry_head};
 use crate::fs::{File, Fs, OpenMode, free_name};
 
 use super::{INTERVAL_BYTES, PartitionPlan, SegmentPlan};
@@ -46,7 +47,10 @@ pub fn apply<F: Fs>(
     }
     for segment in &plan.segments {
         let path = segment_file(dir, segment.base, "log");
-        if segment.damaged.is_empty() && segment.losses.iter().all(|loss| loss.restore.is_none()) {
+        if segment.damaged.is_empty()
+            && segment.in_doubt.is_empty()
+            && segment.losses.iter().all(|loss| loss.restore.is_none())
+        {
             if segment.indexes_are_wrong {
                 sealed_indexes(fs, &segment.name(dir))
                     .map_err(Error::io("rebuild indexes", &path))?;
@@ -56,7 +60,9 @@ pub fn apply<F: Fs>(
         let mut copies = Vec::new();
         let result = copy_aside(fs, dir, segment, &mut copies)
             .map_err(Error::io("move damage aside", &path));
-        if let Err(error) = result.and_then(|()| announce_undamaged(context, dir, segment)) {
+        if let Err(error) =
+            result.and_then(|()| announce_undamaged(context, dir, segment, &mut copies))
+        {
             // The log keeps these bytes, and the next repair copies them again. Were it announced still, the copies would soon be all that is left of them.
             replace::withdraw(fs, dir, segment.base)?;
             for copy in copies {
@@ -83,7 +89,7 @@ pub fn apply<F: Fs>(
 }
 
 /// Has the next start rebuild the transaction indexes from the log. The empty files tell it that there are transactions.
-pub(crate) fn reset_txn_indexes<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
+fn reset_txn_indexes<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
     remove_if_there(fs, &dir.join(PRODUCERS))?;
     let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
     for base in entries.iter().filter_map(txn_index_base) {
@@ -144,17 +150,24 @@ fn announce_undamaged<F: Fs>(
     context: &LogContext<F>,
     dir: &Path,
     segment: &SegmentPlan,
+    quarantined: &mut Vec<PathBuf>,
 ) -> Result<(), Error> {
     let fs = &context.fs;
     let base = segment.base;
     let path = segment_file(dir, base, "log.cleaned");
-    let rows = write_undamaged(fs, dir, segment).map_err(Error::io("write", &path))?;
+    let rows = write_undamaged(fs, dir, segment, quarantined).map_err(Error::io("write", &path))?;
     make_durable(fs, dir, base, &rows)?;
     replace::announce(fs, dir, &[(base, segment.size)])
 }
 
-/// Writes the undamaged entries to `.log.cleaned`, and makes their index rows.
-fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Result<RowBuilder> {
+/// Writes the undamaged entries to `.log.cleaned`, and makes their index rows. Batches in doubt go
+/// to one `.damaged` file instead.
+fn write_undamaged<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    segment: &SegmentPlan,
+    quarantined: &mut Vec<PathBuf>,
+) -> io::Result<RowBuilder> {
     let base = segment.base;
     let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
@@ -178,19 +191,38 @@ fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Resu
             .binary_search_by_key(&at, |bad| bad.position)
             .is_ok()
     };
+    let mut in_doubt = None;
+    if !segment.in_doubt.is_empty() {
+        let (path, file) = create_beside(fs, dir, base, "damaged")?;
+        quarantined.push(path);
+        in_doubt = Some(file);
+    }
     if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &rows)? {
         let mut walk = Walk::new(bounds, 0, base);
         loop {
             match walk.step(&mut window, &rows)? {
                 Step::Entry { position, head } if !is_damaged(position) => {
                     restore_below(head.first_offset, &mut output)?;
+                    let entry = window.entry(position, &head)?;
+                    if let Some(file) = &in_doubt
+                        && bounds.layout == Layout::V3
+                        && let Ok(batch) = BatchHead::parse(entry)
+                        && segment.in_doubt.iter().any(|doubt| doubt.includes(&batch))
+                    {
+                        file.write_all_at(entry, file.len()?)?;
+                        continue;
+                    }
                     output.note(0, &head, INTERVAL_BYTES);
-                    output.push(window.slice(position, u64::from(head.length))?)?;
+                    output.push(entry)?;
                 }
                 Step::Entry { .. } | Step::Damage(_) => {}
                 Step::End => break,
             }
         }
+    }
+    if let Some(file) = in_doubt {
+        file.sync_data()?;
+        fs.sync_dir(dir)?;
     }
     restore_below(i64::MAX, &mut output)?;
     output.write()?;

@@ -12,10 +12,9 @@ use std::path::Path;
 use crate::format::batch::{self, STORED_UNPACKED_BYTES_MAX};
 use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{DirEntry, Fs, OpenMode, move_directory_aside};
-use crate::storage::recovery::txn_audit::{Loss, audit};
+use crate::storage::recovery::txn_audit::{InDoubt, Loss, audit};
 
 pub use apply::apply;
-pub(crate) use apply::reset_txn_indexes;
 
 use crate::storage::Error;
 use crate::storage::data_dir::replace::Manifests;
@@ -54,6 +53,8 @@ pub struct SegmentPlan {
     end: i64,
     /// Transactions that lost something here, ordered by offset.
     pub(crate) losses: Vec<Loss>,
+    /// Transactions whose batches here are given up, because their outcome is unknown.
+    pub(crate) in_doubt: Vec<InDoubt>,
     /// Whether the transaction indexes are to be rebuilt.
     pub(crate) has_bad_txn_index: bool,
 }
@@ -156,6 +157,16 @@ impl PartitionPlan {
                 segment.losses.push(loss);
             }
         }
+        let lost = self.lost_offsets();
+        for doubt in found.in_doubt.into_values() {
+            if lost.iter().any(|lost| doubt.is_caused_by(lost)) {
+                let offsets = doubt.offsets();
+                let places = place(&all, offsets.start)..=place(&all, offsets.end - 1);
+                for segment in all.get_mut(places).unwrap_or_default() {
+                    segment.in_doubt.push(doubt.clone());
+                }
+            }
+        }
         for base in found.faults.into_keys() {
             let at = place(&all, base);
             if let Some(segment) = all.get_mut(at) {
@@ -165,6 +176,16 @@ impl PartitionPlan {
         all.retain(|segment| segment.is_faulty() || segment.affects_transactions());
         self.segments = all;
         Ok(self)
+    }
+
+    /// The offsets that this repair gives up; of a missing end, only the last.
+    fn lost_offsets(&self) -> Vec<Range<i64>> {
+        let damaged = self.segments.iter().flat_map(|segment| &segment.damaged);
+        damaged
+            .map(|bad| bad.offset..bad.next_offset)
+            .chain(self.gaps.iter().map(|&(_, from, next)| from..next))
+            .chain(self.goes_on_at.map(|end| end - 1..end))
+            .collect()
     }
 
     /// Whether offsets are missing afterwards of which readers would be told.
@@ -318,7 +339,7 @@ impl SegmentPlan {
     }
 
     fn affects_transactions(&self) -> bool {
-        self.has_bad_txn_index || !self.losses.is_empty()
+        self.has_bad_txn_index || !self.losses.is_empty() || !self.in_doubt.is_empty()
     }
 
     /// Walks through the log and notes what is damaged. Returns the layout of its entries, if there are any.
