@@ -16,6 +16,16 @@ use crate::storage::FsyncPolicy;
 const FORGOTTEN_PER_FLUSH: usize = 1000;
 
 impl<F: Fs> Broker<F> {
+    #[inline]
+    pub(crate) fn wants_check_ahead(&self) -> bool {
+        !self.store.checks_ahead.is_empty()
+    }
+
+    /// Runs one slice. The loop calls it when no input or output is waiting.
+    pub(crate) fn check_ahead(&mut self) {
+        self.store.check_ahead();
+    }
+
     /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
     /// turn, appends or not.
     pub fn flush(&mut self, clock: &dyn Clock) {
@@ -242,7 +252,6 @@ impl<F: Fs> Broker<F> {
         }
         let is_urgent = self.groups.is_urgent()
             || !store.making.is_empty()
-            || !store.checks_ahead.is_empty()
             || store.context.has_new_damage.get()
             || self.history.is_sampling()
             || self.groups.classic.has_answers();

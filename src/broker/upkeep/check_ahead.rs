@@ -1,4 +1,4 @@
-//! Gives each turn one slice of the checks that logs run ahead of replaying readers.
+//! Schedules the checks that logs run ahead of replaying readers.
 
 use crate::api::PartitionKey;
 use crate::broker::store::Store;
@@ -14,7 +14,7 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    pub(super) fn check_ahead_slice(&mut self) {
+    pub(in crate::broker) fn check_ahead(&mut self) {
         if let Some(key) = self.checks_ahead.pop_front()
             && let Some(partition) = self.partitions.get_mut(key)
         {

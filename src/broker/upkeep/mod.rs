@@ -70,7 +70,6 @@ impl<F: Fs> Store<F> {
         self.snapshot_slice(started);
         self.evict_producers();
         self.rebuild_slice();
-        self.check_ahead_slice();
         self.scrub_slice(clock);
         self.making_slice(clock.now());
         self.deletion_slice(clock);

@@ -238,6 +238,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.table.bulk_len() > 0 {
             self.bulk_input();
         }
+        if self.broker.wants_check_ahead() && !self.table.has_work() {
+            self.broker.check_ahead();
+        }
         self.turn_end = self.clock.mono();
         let blocked = self
             .clock
@@ -267,7 +270,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// How long poll may wait.
     pub(crate) fn timeout(&self) -> Option<Duration> {
-        if self.table.has_work() || self.tails.is_unfinished() {
+        if self.table.has_work() || self.tails.is_unfinished() || self.broker.wants_check_ahead() {
             return Some(Duration::ZERO);
         }
         if let Some(timeout) = self.bulk_timeout() {
