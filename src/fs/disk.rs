@@ -257,6 +257,10 @@ impl Fs for DiskFs {
 impl ReadAt for DiskFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         work::charge(work::CALL + buf.len());
+        let range = position..position.saturating_add(buf.len() as u64);
+        self.read_ahead
+            .borrow_mut()
+            .check_readable(&self.file, range)?;
         let mut done = 0;
         while let Some(rest) = buf.get_mut(done..).filter(|rest| !rest.is_empty()) {
             match self.file.read_at(rest, position + done as u64) {

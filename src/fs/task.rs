@@ -164,8 +164,11 @@ pub(super) mod page_cache {
     /// The size of one read.
     pub(in crate::fs) const READ_BYTES: usize = 128 << 10;
 
-    /// The position after the end of the file, or an error. A client gets that error from its own read.
+    /// The position after the end of the file.
     pub(in crate::fs) const ENDED: u64 = u64::MAX;
+
+    /// Added to the position at which a read has failed.
+    const FAILED: u64 = 1 << 63;
 
     /// A file that a thread can use without a descriptor of its own.
     pub(in crate::fs) type SharedFile = Arc<File>;
@@ -185,15 +188,21 @@ pub(super) mod page_cache {
             self.0.load(Ordering::Relaxed)
         }
 
+        pub(in crate::fs) fn failed_at(&self) -> Option<u64> {
+            let position = self.position();
+            position.checked_sub(FAILED).filter(|_| position != ENDED)
+        }
+
         pub(in crate::fs) fn read_until(&self, file: &SharedFile, end: u64) {
             let (file, cursor) = (Arc::downgrade(file), Arc::downgrade(&self.0));
             Queue::ReadAhead.push(move || {
                 while let Some((file, cursor)) = file.upgrade().zip(cursor.upgrade())
                     && let position = cursor.load(Ordering::Relaxed)
-                    && position < end
+                    && position < end.min(FAILED)
                 {
                     let next = match load(&file, position) {
-                        Ok(0) | Err(_) => ENDED,
+                        Ok(0) => ENDED,
+                        Err(_) => FAILED | position,
                         Ok(len) => position + len as u64,
                     };
                     cursor.store(next, Ordering::Relaxed);

@@ -3,6 +3,7 @@
 //! One thread reads the ranges in order, as `cat` would. That keeps the disk's queue short: with `posix_fadvise` for all partitions of a
 //! fetch at once, another client's sync waited behind many megabytes. Plain reads also get the kernel's large pages, which cost less CPU.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
@@ -14,6 +15,9 @@ const LEAD_BYTES_MAX: u64 = 4 << 20;
 
 /// The most readers that are tracked in one file.
 const STREAMS_MAX: usize = 8;
+
+/// One bad sector makes this much unreadable.
+const PAGE_BYTES: u64 = 4096;
 
 /// A part of a file that a reader moves through.
 #[derive(Debug)]
@@ -41,6 +45,8 @@ pub(super) struct ReadAhead {
     pub(super) probe: Probe,
     /// How often pages were evicted before these streams sent them. Each time halves the lead, because memory is too short for it.
     evictions: u32,
+    /// The pages that the thread could not read, by number, with its latest attempt.
+    unreadable: BTreeMap<u64, Cursor>,
 }
 
 impl ReadAhead {
@@ -78,10 +84,39 @@ impl ReadAhead {
         }
     }
 
+    /// Fails at once where the thread has failed, because a disk takes seconds to do so. The thread
+    /// then tries again, in case the error was temporary.
+    pub(super) fn check_readable(
+        &mut self,
+        file: &SharedFile,
+        range: Range<u64>,
+    ) -> io::Result<()> {
+        let pages = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
+        while let Some((&page, attempt)) = self.unreadable.range_mut(pages.clone()).next() {
+            let position = page * PAGE_BYTES;
+            let is_running = attempt.position() == position;
+            if attempt.failed_at().is_some() {
+                *attempt = Cursor::at(position);
+                attempt.read_until(file, position + 1);
+            } else if !is_running {
+                self.unreadable.remove(&page);
+                continue;
+            }
+            return Err(rustix::io::Errno::IO.into());
+        }
+        Ok(())
+    }
+
     /// The index of the stream that a read at this position continues.
     fn find(&mut self, position: u64) -> Option<usize> {
-        self.streams
-            .retain(|stream| stream.cursor.position() != ENDED);
+        let is_over = |stream: &mut Stream| {
+            stream.cursor.position() == ENDED || stream.cursor.failed_at().is_some()
+        };
+        for Stream { cursor, .. } in self.streams.extract_if(.., is_over) {
+            if let Some(position) = cursor.failed_at() {
+                self.unreadable.insert(position / PAGE_BYTES, cursor);
+            }
+        }
         if self.streams.is_empty() {
             self.evictions = 0;
         }
@@ -145,6 +180,22 @@ mod tests {
         let _pause = Queue::ReadAhead.drain_and_pause();
         assert!(ahead.is_resident(&file, 9 * STEP..10 * STEP).unwrap());
         assert!(ahead.streams.is_empty());
+    }
+
+    #[test]
+    fn a_page_that_the_thread_cannot_read_fails_at_once_until_it_can() {
+        let (file, mut ahead) = (file_of_ten_steps(), ReadAhead::default());
+        let directory = SharedFile::new(std::fs::File::open("/").unwrap());
+        ahead.start(&directory, STEP..2 * STEP, 0);
+        let pause = Queue::ReadAhead.drain_and_pause();
+        assert_eq!(ahead.find(STEP), None);
+        assert!(ahead.check_readable(&file, 0..STEP).is_ok());
+        for _ in 0..2 {
+            assert!(ahead.check_readable(&file, 0..2 * STEP).is_err());
+        }
+        drop(pause);
+        let _pause = Queue::ReadAhead.drain_and_pause();
+        assert!(ahead.check_readable(&file, 0..2 * STEP).is_ok());
     }
 
     #[test]
