@@ -5,8 +5,8 @@ use crate::api::{FetchPart, GroupFault, RequestError, Target, quoted};
 use crate::auth::Operation::Read;
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::refusals::{RefusalKind, Subject};
+use crate::broker::rollback::hash;
 use crate::fs::Fs;
-use crate::storage::Log;
 use crate::storage::data_dir::rollback::ClientRole;
 
 impl<F: Fs> Caller<'_, F> {
@@ -16,6 +16,11 @@ impl<F: Fs> Caller<'_, F> {
 
     fn has_members(&self, group: &str) -> bool {
         self.general().groups.live_kind(group.as_bytes()).is_some()
+    }
+
+    /// Equal for the consumer and the producer of one application.
+    fn application_key(&self, group: &str) -> u64 {
+        hash((self.permission_key(), group))
     }
 
     /// Notes a request from a client that takes itself for a member of the group.
@@ -33,64 +38,79 @@ impl<F: Fs> Caller<'_, F> {
     /// Refuses an offset that may be a position in lost records, unless it skips nothing. Call it
     /// for commits that name no generation.
     pub(crate) fn check_position(
-        &self,
+        &mut self,
         group: &str,
         target: Target<'_>,
         offset: i64,
-        is_transactional: bool,
+        transactional_id: Option<&str>,
     ) -> Result<(), RequestError> {
         if !self.follows_rollback() {
             return Ok(());
         }
         let store = &self.view(Read, Topic(target.topic))?.store;
         let (key, partition) = store.find_partition(target)?;
-        let is_suspect = if is_transactional {
-            store.doubts_position(
-                group,
-                Some(offset) > store.log(key).map(Log::log_end_offset),
-            )
-        } else {
-            store.is_evicted_member(group, (self.client_key(), self.connection()))
+        let is_suspect = match transactional_id {
+            Some(_) => store.is_rejoining(Some(group)),
+            None => store.is_evicted_member(group, (self.client_key(), self.connection())),
         };
-        if !is_suspect {
+        let Some(log) = store.log(key).filter(|_| is_suspect) else {
+            return Ok(());
+        };
+        let committed = self.committed_offset(group, store.place(key).0, partition)?;
+        let committed = committed.map(|committed| committed.offset);
+        if offset <= log.log_start_offset() || Some(offset) <= committed {
             return Ok(());
         }
-        let committed = self.committed_offset(group, store.place(key).0, partition)?;
-        let log_start = store.log(key).map_or(0, Log::log_start_offset);
-        if offset > log_start && committed.is_none_or(|committed| offset > committed.offset) {
+        let subscribes = store.evicted_group(group).is_some()
+            || self.general().groups.group_view(group.as_bytes()).is_some();
+        // The members of a group that the directory lacks may not have returned yet.
+        let may_subscribe = committed.is_none() && Some(offset) > log.rollback_offset();
+        if !subscribes && !may_subscribe {
+            return Ok(());
+        }
+        let is_beyond_end = subscribes && offset > log.log_end_offset();
+        let application = self.application_key(group);
+        let store = &mut self.own_state().store;
+        if transactional_id.is_none_or(|id| store.refuse_producer(id, application, subscribes))
+            || is_beyond_end
+        {
             return Err(GroupFault::UnknownMember.into());
         }
         Ok(())
     }
 
-    /// Notes a successful `OffsetFetch` for named partitions, and those without an offset.
+    /// Notes a successful `OffsetFetch`, and the partitions without an offset. Members name theirs.
     pub(crate) fn note_offset_fetch<'t>(
         &mut self,
         group: &str,
+        names_partitions: bool,
         uncommitted: impl Iterator<Item = (&'t str, u32)>,
     ) {
         if !self.follows_rollback() {
             return;
         }
-        let is_member = self.has_members(group) && self.may(Read, Group(group.as_bytes()));
-        let (client, now) = (self.client_key(), self.now());
+        let is_member =
+            names_partitions && self.has_members(group) && self.may(Read, Group(group.as_bytes()));
+        let (client, application, now) =
+            (self.client_key(), self.application_key(group), self.now());
         let store = &mut self.own_state().store;
         store.note_positioned(client);
+        store.admit_producers(application);
         if is_member {
-            let keys = uncommitted.filter_map(|(topic, number)| store.partition_key(topic, number));
-            let keys: Vec<_> = keys.collect();
-            store.note_rejoin(group, client, &keys, now);
+            store.note_rejoin(group, now);
+            if store.is_rejoining(Some(group)) {
+                uncommitted.for_each(|place| store.begin_reset(client, place, now));
+            }
         }
     }
 
     /// Notes an authorized lookup of an offset. Returns an earlier offset to report as the latest.
     pub(crate) fn note_offset_lookup(&mut self, target: Target<'_>) -> Option<i64> {
         let client = self.follows_rollback().then(|| self.client_key())?;
-        let now = self.now();
         let store = &mut self.own_state().store;
         store.note_positioned(client);
         let (key, _) = store.find_partition(target).ok()?;
-        store.reset_offset(client, key, now)
+        store.reset_offset(client, key)
     }
 
     /// Notes where a connection begins to fetch.
@@ -102,12 +122,12 @@ impl<F: Fs> Caller<'_, F> {
         if !self.follows_rollback() {
             return;
         }
-        let (client, now) = (self.client_key(), self.now());
+        let client = self.client_key();
         let store = &mut self.own_state().store;
         let mut is_ahead = false;
         for part in parts {
             is_ahead |= store.is_fetch_ahead(client, part);
-            store.complete_reset(client, part, now);
+            store.complete_reset(client, part);
         }
         store.note_positioned(client);
         if is_ahead {

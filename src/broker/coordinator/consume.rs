@@ -100,6 +100,7 @@ impl<F: Fs> Coordinator<'_, F> {
         for (number, key) in member.unbegun() {
             let log = self.store.log(key);
             if let Some(latest) = log.map(|log| log.read_end(isolation)) {
+                let latest = self.store.latest_for(None, key, latest);
                 let first = self.groups.start_of(subscription, number, latest);
                 // If that fails, the group's next members still begin there until the broker stops.
                 if self.groups.latest(subscription, number).is_none()

@@ -1,17 +1,22 @@
 //! Keeps groups from skipping the records that reuse lost offsets.
 //!
-//! An evicted member cannot commit under its generation. That leaves three ways to skip records:
-//! a commit without a generation, which aiokafka sends before it rejoins; a transactional commit
-//! that names no member; and `auto.offset.reset=latest` where the group's only commits were lost.
+//! An evicted member cannot commit under its generation. That leaves three ways to skip records,
+//! each with a rule:
+//!
+//! - aiokafka commits without a generation before it rejoins. An evicted member may not.
+//! - A transactional commit names no member. Nothing tells a stale one from a good one, so each
+//!   producer must abort once, which sends its application back to the committed offsets.
+//! - A group has lost its only commits, and starts at `latest`. It may look like a new group, so
+//!   for all groups that means the end of the log at the rollback.
 
-use std::time::Duration;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
-use super::ENTRIES_MAX;
+use super::{ENTRIES_MAX, WATCH_MS};
 use crate::api::{ConnectionId, FetchPart, Now, PartitionKey};
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::data_dir::rollback::{EvictedGroup, EvictedMember};
+use crate::storage::data_dir::rollback::{EvictedGroup, EvictedMember, RefusedProducer, Rollback};
 
 /// The time that a group gets to rejoin: the default of `max.poll.interval.ms`.
 const REJOIN_MS: i64 = 300_000;
@@ -24,22 +29,46 @@ const RECONNECT_MS: i64 = 30_000;
 const MEMBERS_MAX: usize = 32;
 
 /// The time that a member has to look up its first offset.
-const RESET_TIMEOUT: Duration = Duration::from_secs(30);
+const RESET_MS: i64 = 30_000;
 
-/// Rejoined members that found no committed offset, and have not fetched yet. Members of several
-/// groups can look like one client.
-#[derive(Debug, Default)]
-pub(super) struct Reset {
-    members: u64,
-    deadline: Duration,
+pub(in crate::broker) fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 impl<F: Fs> Store<F> {
-    pub(super) fn is_rejoining(&self, group: &EvictedGroup) -> bool {
-        !group.is_new && self.context.idle_ms(group.time_ms) < REJOIN_MS
+    /// Takes over the groups that have not recovered from an `earlier` rollback.
+    pub(super) fn next_rollback(&self, earlier: Option<Rollback>, now: Now) -> Rollback {
+        let mut next = Rollback {
+            time_ms: now.wall_ms,
+            leader_epoch: self.leader_epoch(),
+            reset_epoch: self.leader_epoch(),
+            ..Rollback::default()
+        };
+        if let Some(earlier) = earlier {
+            next.groups = earlier.groups;
+            next.groups.retain(|_, group| {
+                !group.has_rejoined && self.context.idle_ms(group.time_ms) < WATCH_MS
+            });
+            if self.context.idle_ms(earlier.time_ms) < REJOIN_MS {
+                next.reset_epoch = earlier.reset_epoch;
+            }
+        }
+        next
     }
 
-    fn evicted_group(&self, name: &str) -> Option<&EvictedGroup> {
+    /// Whether members from before the rollback may still return. `None` is any unknown group.
+    pub(in crate::broker) fn is_rejoining(&self, name: Option<&str>) -> bool {
+        self.recent_rollback().is_some_and(|latest| {
+            match name.and_then(|name| latest.groups.get(name)) {
+                Some(group) => {
+                    !group.has_rejoined || self.context.idle_ms(group.time_ms) < REJOIN_MS
+                }
+                None => self.context.idle_ms(latest.time_ms) < REJOIN_MS,
+            }
+        })
+    }
+
+    pub(in crate::broker) fn evicted_group(&self, name: &str) -> Option<&EvictedGroup> {
         self.rollback.file.latest.as_ref()?.groups.get(name)
     }
 
@@ -97,60 +126,115 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// Whether a transactional commit that names no member may hold a position in lost records.
-    /// The first member to rejoin does not fence the others, so some doubt remains after that.
-    pub(in crate::broker) fn doubts_position(&self, name: &str, is_beyond_end: bool) -> bool {
-        self.evicted_group(name)
-            .is_some_and(|group| self.is_rejoining(group) && (!group.has_rejoined || is_beyond_end))
+    /// Whether to refuse a transactional commit that names no member. With `needs_fetch`, one
+    /// refusal is not enough: the application must then fetch the group's offsets.
+    pub(in crate::broker) fn refuse_producer(
+        &mut self,
+        id: &str,
+        application: u64,
+        needs_fetch: bool,
+    ) -> bool {
+        let Some(Rollback { producers, .. }) = &mut self.rollback.file.latest else {
+            return false;
+        };
+        let id = hash(id);
+        if let Some(known) = producers
+            .iter()
+            .find(|it| (it.id, it.application) == (id, application))
+        {
+            return needs_fetch && !known.has_fetched;
+        }
+        if producers.len() < ENTRIES_MAX {
+            producers.push(RefusedProducer {
+                id,
+                application,
+                has_fetched: false,
+            });
+            self.rollback.is_dirty = true;
+        }
+        true
     }
 
-    /// A group with members has fetched its offsets, and found none for the `uncommitted` partitions.
-    pub(in crate::broker) fn note_rejoin(
-        &mut self,
-        name: &str,
-        client: u64,
-        uncommitted: &[PartitionKey],
-        now: Now,
-    ) {
-        let is_rejoining = self
-            .evicted_group(name)
-            .map(|group| self.is_rejoining(group));
-        if is_rejoining == Some(true) {
-            let resets = &mut self.rollback.resets;
-            for &key in uncommitted.iter().take(ENTRIES_MAX - resets.len()) {
-                let reset = resets.entry((client, key)).or_default();
-                reset.members += 1;
-                reset.deadline = now.mono + RESET_TIMEOUT;
+    /// The application has fetched its group's offsets.
+    pub(in crate::broker) fn admit_producers(&mut self, application: u64) {
+        let Some(latest) = &mut self.rollback.file.latest else {
+            return;
+        };
+        for producer in &mut latest.producers {
+            if producer.application == application && !producer.has_fetched {
+                producer.has_fetched = true;
+                self.rollback.is_dirty = true;
             }
         }
+    }
+
+    /// A group with members has fetched its offsets.
+    pub(in crate::broker) fn note_rejoin(&mut self, name: &str, now: Now) {
+        let rollback_ms = self.recent_rollback().map_or(0, |latest| latest.time_ms);
+        let is_new = self.evicted_group(name).is_none();
         if let Some(group) = self.group_entry(name) {
-            group.is_new |= is_rejoining.is_none();
             group.members.clear();
-            let is_changed = !std::mem::replace(&mut group.has_rejoined, true) && !group.is_new;
-            self.rollback.is_dirty |= is_changed;
+            if !std::mem::replace(&mut group.has_rejoined, true) {
+                group.is_new = is_new;
+                group.time_ms = if is_new { rollback_ms } else { now.wall_ms };
+                self.rollback.is_dirty |= !is_new;
+            }
         }
     }
 
-    /// What `latest` means for a rejoined member without a committed offset: the end of the log at
-    /// the rollback.
-    pub(in crate::broker) fn reset_offset(
+    fn rollback_end(&self, key: PartitionKey) -> Option<i64> {
+        let (latest, log) = (self.recent_rollback()?, self.log(key)?);
+        let offset = log.epochs.start_of(latest.reset_epoch).unwrap_or(0);
+        Some(offset.max(log.log_start_offset()))
+    }
+
+    /// Where a group without an offset begins, if it asks for the `latest` one.
+    pub(in crate::broker) fn latest_for(
         &self,
-        client: u64,
+        group: Option<&str>,
         key: PartitionKey,
-        now: Now,
-    ) -> Option<i64> {
-        let (reset, log) = (self.rollback.resets.get(&(client, key))?, self.log(key)?);
-        let offset = log.rollback_offset().unwrap_or(0);
-        (reset.members > 0 && now.mono < reset.deadline).then(|| offset.max(log.log_start_offset()))
+        latest: i64,
+    ) -> i64 {
+        let end = self.rollback_end(key).filter(|_| self.is_rejoining(group));
+        end.map_or(latest, |end| end.min(latest))
+    }
+
+    /// A member has found no committed offset. Its next request, `ListOffsets`, names no group.
+    pub(in crate::broker) fn begin_reset(&mut self, client: u64, place: (&str, u32), now: Now) {
+        if self.partition_key(place.0, place.1).is_some()
+            && let Some(latest) = &mut self.rollback.file.latest
+            && latest.resets.len() < ENTRIES_MAX
+        {
+            let reset = latest.resets.entry(hash((client, place))).or_default();
+            reset.members += 1;
+            reset.time_ms = now.wall_ms;
+            self.rollback.is_dirty = true;
+        }
+    }
+
+    /// What `latest` means for a client during its reset.
+    pub(in crate::broker) fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
+        let reset = self
+            .recent_rollback()?
+            .resets
+            .get(&hash((client, self.place(key))))?;
+        self.rollback_end(key)
+            .filter(|_| self.context.idle_ms(reset.time_ms) < RESET_MS)
     }
 
     /// Ends the reset of a member that begins to fetch without skipping a new record.
-    pub(in crate::broker) fn complete_reset(&mut self, client: u64, part: &FetchPart, now: Now) {
+    pub(in crate::broker) fn complete_reset(&mut self, client: u64, part: &FetchPart) {
         if let Some(key) = self.partition_key(&part.topic, part.partition)
-            && self.reset_offset(client, key, now) >= Some(part.offset)
-            && let Some(reset) = self.rollback.resets.get_mut(&(client, key))
+            && self.reset_offset(client, key) >= Some(part.offset)
+            && let id = hash((client, self.place(key)))
+            && let Some(latest) = &mut self.rollback.file.latest
+            && let Some(reset) = latest.resets.get_mut(&id)
         {
-            reset.members -= 1;
+            reset.members = reset.members.saturating_sub(1);
+            if reset.members == 0 {
+                latest.resets.remove(&id);
+            }
+            self.rollback.is_dirty = true;
         }
     }
 }

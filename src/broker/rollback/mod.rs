@@ -8,12 +8,13 @@
 mod groups;
 mod report;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::time::Duration;
 
+pub(super) use self::groups::hash;
 use super::Broker;
 use super::store::Store;
-use crate::api::{Now, PartitionKey};
+use crate::api::Now;
 use crate::clock::Clock;
 use crate::fs::{Fs, may_be_transient};
 use crate::storage::data_dir::random_id;
@@ -50,8 +51,6 @@ pub(super) struct RollbackState {
     next_write: Duration,
     /// The clients that have asked this process for an offset.
     positioned: HashSet<u64>,
-    /// By client and partition.
-    resets: HashMap<(u64, PartitionKey), groups::Reset>,
 }
 
 impl<F: Fs> Store<F> {
@@ -84,14 +83,7 @@ impl<F: Fs> Store<F> {
                 producer_id_shift: shift.transpose()?,
             });
             self.rollback.is_unrecorded = true;
-            let mut groups = file.latest.unwrap_or_default().groups;
-            groups.retain(|_, group| !group.has_rejoined && self.is_rejoining(group));
-            file.latest = Some(Rollback {
-                time_ms: now.wall_ms,
-                leader_epoch: self.leader_epoch(),
-                groups,
-                clients: Vec::new(),
-            });
+            file.latest = Some(self.next_rollback(file.latest, now));
         }
         let unsynced = (fsync != FsyncPolicy::Always).then_some(UnsyncedRun {
             boot_id,

@@ -51,7 +51,7 @@ pub(super) fn commit<F: Fs>(
                         request.group_id,
                         target(topic.name, index),
                         offset.offset,
-                        false,
+                        None,
                     )
                     .map_err(|error| code_of_commit(error.into()))?;
             }
@@ -209,15 +209,13 @@ impl Query {
         if require_stable {
             refuse_unstable(caller, group, &mut topics);
         }
-        if self.topics.is_some() {
-            let uncommitted = topics.iter().flat_map(|(name, _, partitions)| {
-                let missing = partitions
-                    .iter()
-                    .filter(|(_, found)| matches!(found, Ok(None)));
-                missing.map(|(index, _)| (name.as_str(), index.cast_unsigned()))
-            });
-            caller.note_offset_fetch(group, uncommitted);
-        }
+        let uncommitted = topics.iter().flat_map(|(name, _, partitions)| {
+            let missing = partitions
+                .iter()
+                .filter(|(_, found)| matches!(found, Ok(None)));
+            missing.map(|(index, _)| (name.as_str(), index.cast_unsigned()))
+        });
+        caller.note_offset_fetch(group, self.topics.is_some(), uncommitted);
         Ok(topics)
     }
 }

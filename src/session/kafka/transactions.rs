@@ -197,7 +197,12 @@ pub(super) fn commit_offsets<F: Fs>(
             )?;
             if request.generation_id < 0 {
                 caller
-                    .check_position(request.group_id, target(name, index), offset.offset, true)
+                    .check_position(
+                        request.group_id,
+                        target(name, index),
+                        offset.offset,
+                        Some(sender.id),
+                    )
                     .map_err(|error| code(&error))?;
             }
             let staged =

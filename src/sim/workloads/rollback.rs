@@ -30,6 +30,7 @@ use crate::sim::connection::{Connection, Error, Result, check};
 use crate::sim::machine::Machine;
 use crate::sim::world::{Crash, Sim};
 use crate::storage::FsyncPolicy;
+use crate::storage::data_dir::LeaderEpochs;
 use crate::storage::data_dir::restore::BACKUP_MARK;
 
 const TOPIC: &str = "orders";
@@ -86,9 +87,9 @@ async fn produce(client: &mut Connection, sequence: i32) -> Result<i64> {
 }
 
 /// Returns the member and its committed offset.
-async fn join(client: &mut Connection) -> Result<(Member, i64)> {
+async fn join(client: &mut Connection, group_id: &str) -> Result<(Member, i64)> {
     let request = JoinGroupRequest {
-        group_id: GROUP,
+        group_id,
         session_timeout_ms: 6000,
         protocol_type: "simulation",
         protocols: vec![JoinGroupProtocol {
@@ -101,14 +102,18 @@ async fn join(client: &mut Connection) -> Result<(Member, i64)> {
     check(response.error_code)?;
     let member = (response.member_id.to_owned(), response.generation_id);
     let request = SyncGroupRequest {
-        group_id: GROUP,
+        group_id,
         member_id: &member.0,
         generation_id: member.1,
         ..Default::default()
     };
     check(client.call(0, &request).await?.error_code)?;
+    Ok((member, committed(client, group_id).await?))
+}
+
+async fn committed(client: &mut Connection, group_id: &str) -> Result<i64> {
     let request = OffsetFetchRequest {
-        group_id: GROUP,
+        group_id,
         topics: Some(vec![OffsetFetchTopic {
             name: TOPIC,
             partition_indexes: vec![0],
@@ -118,7 +123,7 @@ async fn join(client: &mut Connection) -> Result<(Member, i64)> {
     };
     let response = client.call(3, &request).await?;
     check(response.error_code)?;
-    Ok((member, response.topics[0].partitions[0].committed_offset))
+    Ok(response.topics[0].partitions[0].committed_offset)
 }
 
 async fn commit(client: &mut Connection, member: &Member, committed_offset: i64) -> Result {
@@ -164,7 +169,7 @@ impl Consumer {
     /// Returns whether it is a member that has reached the end.
     async fn poll(&mut self, client: &mut Connection) -> Result<bool> {
         let Some((member, position)) = &mut self.member else {
-            let joined = unless_evicted(join(client).await)?;
+            let joined = unless_evicted(join(client, GROUP).await)?;
             self.member = joined.map(|(member, offset)| (member, offset.max(0)));
             return Ok(false);
         };
@@ -227,6 +232,30 @@ async fn start_clients(sim: &Sim) {
     });
 }
 
+/// A member of a group that the backup lacks returns without its old id, and resets to `latest`.
+/// Another member still holds its position, and commits that in a transaction.
+async fn return_unrecognized(sim: &Sim, restored_end: i64) {
+    let group = format!("lost-{}", sim.step());
+    sim.sleep(sim.random(1..2000)).await;
+    let reset = async |client: &mut Connection| {
+        while unless_evicted(join(client, &group).await)?.is_none() {}
+        try_latest_offset(client).await
+    };
+    let start = sim.retry("returning", reset).await;
+    assert!(
+        start <= restored_end,
+        "{group} skips from {restored_end} to {start}"
+    );
+    let commit = async |client: &mut Connection| {
+        unless_evicted(stage(client, &group, &group, restored_end + 1).await)
+    };
+    assert_eq!(
+        sim.retry("stale", commit).await,
+        None,
+        "{group} skips {restored_end}"
+    );
+}
+
 #[test]
 fn running_clients_survive_restores_in_random_runs() {
     let start = |sim: &Sim| {
@@ -237,6 +266,9 @@ fn running_clients_survive_restores_in_random_runs() {
                 sim.sleep(sim.random(1..5000)).await;
                 await_healthy(&sim).await;
                 let copy = back_up(&sim);
+                let epoch = LeaderEpochs::read(&copy, Path::new("/data"))
+                    .unwrap()
+                    .current;
                 for _ in 0..sim.pick(&[1, 1, 2]) {
                     sim.sleep(sim.random(1..2000)).await;
                     await_healthy(&sim).await;
@@ -245,6 +277,10 @@ fn running_clients_survive_restores_in_random_runs() {
                     }
                     restore(&sim, &copy);
                 }
+                let end = async |client: &mut Connection| {
+                    client.command(&format!("EPOCH orders/0 {epoch}")).await
+                };
+                return_unrecognized(&sim, sim.retry("operator", end).await[1]).await;
             }
         });
     };
@@ -295,7 +331,7 @@ async fn outlive_restore(sim: &Sim) -> Connection {
     produce_all(0..2).await;
     let copy = back_up(sim);
     produce_all(2..4).await;
-    let (member, _) = join(&mut client).await.unwrap();
+    let (member, _) = join(&mut client, GROUP).await.unwrap();
     restore(sim, &copy);
     produce_all(4..8).await;
     let mut client = connect_as(sim, "app").await;
@@ -318,39 +354,72 @@ fn an_evicted_member_cannot_commit_after_a_restart_either_but_resets_work() {
     });
 }
 
+/// Starts a producer, and stages an offset without naming a member.
+async fn stage(client: &mut Connection, id: &str, group_id: &str, committed_offset: i64) -> Result {
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let (producer_id, producer_epoch) = loop {
+        let response = client.call(0, &request).await?;
+        if response.error_code != ErrorCode::CONCURRENT_TRANSACTIONS {
+            check(response.error_code)?;
+            break (response.producer_id, response.producer_epoch);
+        }
+        client.sim.sleep(100).await;
+    };
+    let partitions = vec![TxnOffsetPartition {
+        committed_offset,
+        ..Default::default()
+    }];
+    let request = TxnOffsetCommitRequest {
+        transactional_id: id,
+        group_id,
+        producer_id,
+        producer_epoch,
+        topics: vec![TxnOffsetTopic {
+            name: TOPIC,
+            partitions,
+        }],
+        ..Default::default()
+    };
+    check(client.call(5, &request).await?.topics[0].partitions[0].error_code)
+}
+
 #[test]
-fn a_transaction_cannot_commit_a_position_until_its_group_has_rejoined() {
+fn a_transaction_that_names_no_member_must_return_to_the_committed_offsets() {
     run(FsyncPolicy::Always, async |sim| {
-        let mut consumer = outlive_restore(&sim).await;
-        let mut producer = sim.connect("producer").await;
-        let request = InitProducerIdRequest {
-            transactional_id: Some("new"),
-            transaction_timeout_ms: 60_000,
-            ..Default::default()
+        let other_member = &mut outlive_restore(&sim).await;
+        join(other_member, GROUP).await.unwrap();
+        let stage_after_kill = async |id: &str, group: &str, offset: i64| {
+            sim.sleep(100).await;
+            sim.crash(Crash::Kill);
+            stage(&mut connect_as(&sim, "app").await, id, group, offset).await
         };
-        let partitions = vec![TxnOffsetPartition::default()];
-        let mut request = TxnOffsetCommitRequest {
-            transactional_id: "new",
-            group_id: GROUP,
-            producer_id: producer.call(0, &request).await.unwrap().producer_id,
-            topics: vec![TxnOffsetTopic {
-                name: TOPIC,
-                partitions,
-            }],
-            ..Default::default()
-        };
-        let mut stage = async |offset: i64| -> Result {
-            request.topics[0].partitions[0].committed_offset = offset;
-            check(producer.call(5, &request).await?.topics[0].partitions[0].error_code)
-        };
-        assert_eq!(stage(4).await, EVICTED);
-        join(&mut consumer).await.unwrap();
-        assert_eq!(stage(7).await, EVICTED);
-        assert_eq!(stage(6).await, Ok(()));
+        for _ in 0..2 {
+            assert_eq!(stage_after_kill("stale", GROUP, 4).await, EVICTED);
+        }
+        committed(&mut connect_as(&sim, "consumer").await, GROUP)
+            .await
+            .unwrap();
+        assert_eq!(stage_after_kill("stale", GROUP, 7).await, EVICTED);
+        assert_eq!(stage_after_kill("stale", GROUP, 3).await, Ok(()));
+        assert_eq!(stage_after_kill("second", GROUP, 4).await, EVICTED);
+        // This group may have no consumer that could fetch its offsets.
+        assert_eq!(stage_after_kill("third", "unknown", 4).await, EVICTED);
+        assert_eq!(stage_after_kill("third", "unknown", 4).await, Ok(()));
+        sim.sleep(310_000).await;
+        let late = &mut sim.connect("late").await;
+        assert_eq!(stage(late, "late", GROUP, 4).await, Ok(()));
     });
 }
 
 async fn latest_offset(client: &mut Connection) -> i64 {
+    try_latest_offset(client).await.unwrap()
+}
+
+async fn try_latest_offset(client: &mut Connection) -> Result<i64> {
     let partitions = vec![ListOffsetsPartition {
         timestamp: -1,
         ..Default::default()
@@ -362,14 +431,16 @@ async fn latest_offset(client: &mut Connection) -> i64 {
         }],
         ..Default::default()
     };
-    client.call(2, &request).await.unwrap().topics[0].partitions[0].offset
+    let response = client.call(2, &request).await?;
+    let partition = &response.topics[0].partitions[0];
+    check(partition.error_code).map(|()| partition.offset)
 }
 
 #[test]
 fn a_group_that_lost_all_commits_resets_to_the_restored_end() {
     run(FsyncPolicy::Always, async |sim| {
         let app = &mut outlive_restore(&sim).await;
-        assert_eq!(join(app).await.unwrap().1, -1);
+        assert_eq!(join(app, GROUP).await.unwrap().1, -1);
         assert_eq!(latest_offset(&mut sim.connect("other").await).await, 6);
         assert_eq!([latest_offset(app).await, latest_offset(app).await], [2, 2]);
         app.fetch(TOPIC, 0, 2, 0).await.unwrap();
@@ -378,16 +449,49 @@ fn a_group_that_lost_all_commits_resets_to_the_restored_end() {
 }
 
 #[test]
-fn an_ordinary_eviction_after_a_restore_rewinds_nothing() {
+fn an_unknown_group_resets_to_the_restored_end_despite_a_power_cut_and_a_kill() {
+    run(FsyncPolicy::EveryMs(100), async |sim| {
+        outlive_restore(&sim).await;
+        sim.sleep(1000).await;
+        sim.crash(Crash::PowerCut(0));
+        join(&mut connect_as(&sim, "app").await, "unknown")
+            .await
+            .unwrap();
+        sim.sleep(100).await;
+        sim.crash(Crash::Kill);
+        assert_eq!(latest_offset(&mut connect_as(&sim, "app").await).await, 2);
+    });
+}
+
+#[test]
+fn text_groups_and_queues_that_start_at_latest_begin_at_the_restored_end() {
+    run(FsyncPolicy::Always, async |sim| {
+        outlive_restore(&sim).await;
+        let consumer = &mut sim.connect("consumer").await;
+        consumer.must("CONSUME readers orders from=latest").await;
+        sim.sleep(5000).await;
+        let client = &mut sim.connect("worker").await;
+        let offsets = client.listing("COMMITTED readers orders/0").await.unwrap();
+        assert!(offsets[0].starts_with("0\t2\t"), "{offsets:?}");
+        let jobs = client
+            .listing("TAKE workers orders from=latest max=9")
+            .await;
+        assert_eq!(jobs.unwrap().len(), 4);
+    });
+}
+
+#[test]
+fn an_ordinary_eviction_long_after_a_restore_rewinds_nothing() {
     run(FsyncPolicy::Always, async |sim| {
         sim.retry("operator", create_topic).await;
         restore(&sim, &back_up(&sim));
+        sim.sleep(310_000).await;
         let app = &mut sim.connect("app").await;
         produce(app, 0).await.unwrap();
-        let (member, _) = join(app).await.unwrap();
+        let (member, _) = join(app, GROUP).await.unwrap();
         sim.sleep(7000).await;
         commit(app, &member, 1).await.unwrap_err();
-        join(app).await.unwrap();
+        join(app, GROUP).await.unwrap();
         assert_eq!(latest_offset(app).await, 1);
     });
 }

@@ -32,7 +32,12 @@ pub(crate) struct UnsyncedRun {
 pub(crate) struct Rollback {
     pub(crate) time_ms: i64,
     pub(crate) leader_epoch: i32,
+    /// Its own epoch, or that of an earlier rollback after which groups were still rejoining.
+    pub(crate) reset_epoch: i32,
     pub(crate) groups: BTreeMap<String, EvictedGroup>,
+    /// By a hash of the client and the partition.
+    pub(crate) resets: BTreeMap<u64, Reset>,
+    pub(crate) producers: Vec<RefusedProducer>,
     /// Printable names of the clients that seemed to be ahead of the directory.
     pub(crate) clients: Vec<(ClientRole, String)>,
 }
@@ -40,7 +45,7 @@ pub(crate) struct Rollback {
 /// A group whose members may hold positions in lost records.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EvictedGroup {
-    /// When it lost its members, or one of them last sent a request.
+    /// When it rejoined, or else when it lost its members. For a new group, the rollback's time.
     pub(crate) time_ms: i64,
     /// Whether a new member has fetched the committed offsets since then.
     pub(crate) has_rejoined: bool,
@@ -57,6 +62,25 @@ pub(crate) struct EvictedMember {
     pub(crate) time_ms: i64,
     #[serde(skip)]
     pub(crate) connection: Option<u64>,
+}
+
+/// Members that found no committed offset, and have not fetched yet. Members of several groups can
+/// look like one client.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Reset {
+    pub(crate) members: u64,
+    pub(crate) time_ms: i64,
+}
+
+/// A producer whose transactional commit was refused because it named no member.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RefusedProducer {
+    /// A hash of its transactional id.
+    pub(crate) id: u64,
+    /// A hash of its address, user and group. Its consumer may have another client id.
+    pub(crate) application: u64,
+    /// Whether the application has fetched the group's offsets since the refusal.
+    pub(crate) has_fetched: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

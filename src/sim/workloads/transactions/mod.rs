@@ -224,7 +224,13 @@ impl History {
             ErrorCode::INVALID_PRODUCER_ID_MAPPING,
             ErrorCode::INVALID_TXN_STATE,
         ];
-        if !ended.iter().any(|code| error.is("TXN_ABORTED", *code)) && !may_be_torn(&self.sim) {
+        // After a power cut, the first commit of a group without offsets is refused once.
+        let is_doubted = *error == Error::Kafka(ErrorCode::UNKNOWN_MEMBER_ID)
+            && self.sim.settings.borrow().fsync != FsyncPolicy::Always;
+        if !is_doubted
+            && !ended.iter().any(|code| error.is("TXN_ABORTED", *code))
+            && !may_be_torn(&self.sim)
+        {
             self.sim.expect_fault(error);
         }
         self.sim.sleep(self.sim.random(1..1500)).await;
