@@ -183,6 +183,25 @@ fn a_continuous_backup_goes_on_after_an_upgrade_and_keeps_its_earlier_points() {
 }
 
 #[test]
+fn rot_from_before_the_upgrade_stays_out_of_the_first_new_copy() {
+    // A sealed segment, the start of the active one, and its last record, which startup cuts off.
+    for (base, position) in [(0, 200), (4, 200), (4, 518)] {
+        let (dir, store) = (fixture("0.6.0/backed-up"), fixture("0.6.0/objects"));
+        let mut log = fs::read(dir.log(base)).unwrap();
+        log[position] ^= 1;
+        fs::write(dir.log(base), log).unwrap();
+        let flags = ["--config=retention.ms=-1", "--backup", str(&store.data)];
+        let server = Server::start(&dir.data, &flags);
+        assert_eq!(server.client().ask("PUT orders new"), "OK 0 7");
+        assert!(server.stop().success());
+        let restored = restore(&store.data);
+        let log = fs::read(restored.log(base)).unwrap();
+        assert!(log.starts_with(&fs::read(fixture("0.6.0/backed-up").log(base)).unwrap()));
+        open_whole(&restored.data, &["late", "restored", "new"]).kill();
+    }
+}
+
+#[test]
 fn pruning_a_prefix_of_both_formats_deletes_only_what_has_expired() {
     let (dir, store) = (fixture("0.6.0/backed-up"), fixture("0.6.0/objects"));
     let (url, times) = (str(&store.data), last_points(&store));

@@ -56,6 +56,16 @@ impl Captured {
         self.version.0
     }
 
+    /// The same file, as if the cut had ended it elsewhere.
+    pub(super) fn with_length(&self, length: u64) -> io::Result<Self> {
+        Ok(Self {
+            path: self.path.clone(),
+            file: self.open()?,
+            length,
+            ..*self
+        })
+    }
+
     /// Releases the descriptor. Each read then opens the file.
     pub(super) fn close(&mut self) {
         self.file = None;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use indicatif::ProgressBar;
 
-use super::blocks::{BLOCK_BYTES, Sha256};
+use super::blocks::{BLOCK_BYTES, Sha256, if_usable};
 use super::capture::{self, Files, modified_ns};
 use super::compaction::{self, Deferred, log_base};
 use super::entry::Entry;
@@ -18,6 +18,7 @@ use super::packing::Packer;
 use super::point::Point;
 use super::progress;
 use super::scan::{Changed, Scanner};
+use super::upgrade::OldPoint;
 use super::uploader::{Priority, Uploader};
 use crate::backup::cut::{self, Cut, Stamp};
 use crate::backup::files::{Version, at, version, version_at};
@@ -44,6 +45,8 @@ pub(super) struct Tracker {
     root: PathBuf,
     /// The files at the latest point.
     pub(super) manifest: Manifest,
+    /// Stands in for the manifest until the first point after an upgrade.
+    pub(super) old_point: Option<OldPoint>,
     has_accepted: bool,
     /// See [`Scanner`] for these two.
     is_restored: bool,
@@ -156,7 +159,7 @@ impl Tracker {
             is_restored: self.is_restored,
             missing: self.missing.clone(),
         };
-        let mut files = self.changed_files(&cut, files, &scanner)?;
+        let mut files = self.changed_files(&cut, files, &scanner, uploader)?;
         let mut deferred = Deferred::default();
         if may_defer && self.missing.is_empty() {
             deferred = Deferred::find(&self.manifest, &files, &scanner);
@@ -194,6 +197,7 @@ impl Tracker {
         cut: &Cut,
         mut files: Files,
         scanner: &Scanner,
+        uploader: &Uploader,
     ) -> io::Result<Vec<Changed>> {
         let mut all = Vec::with_capacity(files.len());
         for (index, entry) in cut.entries.iter().enumerate() {
@@ -201,6 +205,16 @@ impl Tracker {
                 continue;
             };
             let path = text(&entry.path)?.to_owned();
+            if let Some(old) = self
+                .old_point
+                .as_ref()
+                .filter(|_| self.known(&path).is_none())
+                && let Some(entry) =
+                    if_usable(old.entry(&path, &file, scanner, uploader))?.flatten()
+                && file.is_intact(false)?
+            {
+                self.uploaded.insert(path.clone(), Arc::new(entry));
+            }
             let earlier = self.known(&path).cloned();
             let was_shortened =
                 self.shortened.remove(&path) == Some(file.version) && earlier.is_some();
@@ -344,6 +358,7 @@ impl Tracker {
         }
         (self.stamps, self.missing) = (stamps, HashSet::new());
         (self.is_restored, self.has_accepted) = (false, true);
+        self.old_point = None;
         self.gaps.update(&self.root, &self.manifest, &point);
         self.damage = self.find_damage();
         Ok(point)

@@ -1,6 +1,7 @@
 //! Extents: where the store has a range of a file.
 
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
@@ -147,6 +148,16 @@ impl<'a> Reader<'a> {
             store,
             cache: Mutex::default(),
         }
+    }
+
+    /// A range of a file, or as much of it as the file has.
+    pub(super) fn read(&self, extents: &[Extent], range: Range<u64>) -> io::Result<Vec<u8>> {
+        let mut content =
+            vec![0; to_usize(range.end.min(length(extents)).saturating_sub(range.start))];
+        for extent in positioned(extents) {
+            self.overlay(extent, &mut content, range.start)?;
+        }
+        Ok(content)
     }
 
     /// Fills the part of `buffer` that the extent covers. Both positions refer to the file.

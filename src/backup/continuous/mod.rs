@@ -30,6 +30,7 @@ mod replay;
 mod scan;
 mod snapshot;
 mod startup;
+mod upgrade;
 mod upkeep;
 mod uploader;
 mod verify;

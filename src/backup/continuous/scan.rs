@@ -9,7 +9,7 @@ use std::{fmt, io};
 
 use indicatif::ProgressBar;
 
-use super::blocks::{Sha256, if_usable};
+use super::blocks::{Sha256, if_usable, to_usize};
 use super::capture::{Captured, modified_ns};
 use super::entry::{Entry, LogState};
 use super::extent::{self, Extent, LARGE_BYTES, Reader, checksum, positioned};
@@ -36,11 +36,11 @@ enum Part {
 }
 
 /// A stored extent at its position, compared with the local bytes.
-struct Compared {
-    position: u64,
-    extent: Extent,
-    is_present: bool,
-    is_equal: bool,
+pub(super) struct Compared {
+    pub(super) position: u64,
+    pub(super) extent: Extent,
+    pub(super) is_present: bool,
+    pub(super) is_equal: bool,
 }
 
 impl Compared {
@@ -167,7 +167,11 @@ impl Scanner {
         if file.base.is_none() {
             return Ok((parts, None));
         }
-        let log = LogState {
+        Ok((parts, Some(self.log_state(file, checked)?)))
+    }
+
+    pub(super) fn log_state(&self, file: &Captured, checked: Checked) -> io::Result<LogState> {
+        Ok(LogState {
             topic: topic_checksum(file),
             epoch: self.epochs.current,
             last_batch: checked.last_position,
@@ -178,8 +182,7 @@ impl Scanner {
                 .unwrap_or(0),
             has_gaps: checked.has_gaps,
             is_damaged: checked.is_damaged,
-        };
-        Ok((parts, Some(log)))
+        })
     }
 
     /// Whether this is a log that still begins with all its stored bytes, apart from rot.
@@ -321,7 +324,7 @@ impl Scanner {
 
     /// Checks the records of a log that follow those of `known`. Without named ends, an active one
     /// may end in an incomplete write.
-    fn check(
+    pub(super) fn check(
         &self,
         file: &Captured,
         known: Option<LogState>,
@@ -356,14 +359,14 @@ fn topic_checksum(file: &Captured) -> u64 {
 
 fn split(range: Range<u64>, block_bytes: u64) -> impl Iterator<Item = Part> {
     let end = range.end;
-    let starts = range.step_by(super::blocks::to_usize(block_bytes));
+    let starts = range.step_by(to_usize(block_bytes));
     starts.map(move |start| Part::New(start..end.min(start + block_bytes)))
 }
 
 /// Stored extents that differ from the local bytes.
-struct Patches<'a> {
-    reader: Reader<'a>,
-    extents: Vec<&'a Compared>,
+pub(super) struct Patches<'a> {
+    pub(super) reader: Reader<'a>,
+    pub(super) extents: Vec<&'a Compared>,
 }
 
 impl Patches<'_> {
@@ -405,8 +408,11 @@ impl fmt::Debug for Patched<'_> {
 impl ReadAt for Patched<'_> {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         activity::note();
-        let bytes = self.local.read_at(buffer, position)?;
+        let mut bytes = self.local.read_at(buffer, position)?;
         if let Some(patches) = self.patches {
+            // They may continue a file that has lost its end.
+            let end = patches.extents.last().map_or(0, |last| last.end());
+            bytes = to_usize(end.saturating_sub(position)).clamp(bytes, buffer.len());
             patches.apply(buffer.split_at_mut(bytes).0, position)?;
         }
         Ok(bytes)

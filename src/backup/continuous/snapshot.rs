@@ -5,9 +5,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::blocks::{Block, is_unusable, to_usize, unusable};
+use super::blocks::{Block, is_unusable, unusable};
 use super::catalog::{Catalog, DatedCopy};
-use super::extent::{self, Extent, Reader, positioned};
+use super::extent::{self, Extent, Reader};
 use super::manifest::Manifest;
 use super::parallel::{self, DOWNLOADS};
 use super::point::{Checkpoint, Header, Link, Point, exact_time};
@@ -250,11 +250,6 @@ impl<'a> Snapshot<'a> {
             .entries
             .get(path)
             .ok_or(io::ErrorKind::NotFound)?;
-        let mut content =
-            vec![0; to_usize(range.end.min(entry.length).saturating_sub(range.start))];
-        for extent in positioned(&entry.extents) {
-            self.reader.overlay(extent, &mut content, range.start)?;
-        }
-        Ok(content)
+        self.reader.read(&entry.extents, range)
     }
 }

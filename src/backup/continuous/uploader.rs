@@ -77,11 +77,15 @@ impl Uploader {
         *previous = std::mem::take(current);
     }
 
+    pub(super) fn has(&self, block: Block) -> bool {
+        lock(&self.present).contains(&block.hash)
+    }
+
     pub(super) fn put(&self, content: impl AsRef<[u8]>) -> io::Result<Block> {
         activity::note();
         let block = Block::of(content.as_ref());
         lock(&self.protected).0.insert(block.hash.prefix());
-        if !lock(&self.present).contains(&block.hash) {
+        if !self.has(block) {
             let object = zstd::bulk::compress(content.as_ref(), ZSTD_LEVEL)?;
             drop(content);
             self.store.put(&block.hash.block_key(), &object)?;

@@ -16,6 +16,7 @@ use super::manifest::Manifest;
 use super::parallel::REQUESTS;
 use super::point::{self, Header};
 use super::snapshot::{Limit, Snapshot};
+use super::upgrade::OldPoint;
 use super::upkeep::{DAMAGED, DAY_SECONDS, Findings, Inspection, Keep};
 use super::uploader::Uploader;
 use crate::backup::objects::ObjectStore;
@@ -86,18 +87,25 @@ fn new_tracker(
     let bases = restored
         .into_iter()
         .chain(earlier.map(|copy| (copy, copy.last(), false)));
-    for (copy, number, is_restored) in bases.filter(|(copy, ..)| !copy.is_format_1) {
-        if let Some(base) = if_usable(Snapshot::best(
-            &*uploader.store,
-            copy,
-            Limit::number(number),
-        ))? {
+    let (old, new): (Vec<_>, Vec<_>) = bases.partition(|(copy, ..)| copy.is_format_1);
+    let mut tracker = Tracker::new(root, Manifest::default(), false);
+    for (copy, number, is_restored) in new.into_iter().chain(old) {
+        let base = Snapshot::best(&*uploader.store, copy, Limit::number(number));
+        let Some(base) = if_usable(base)? else {
+            continue;
+        };
+        if !copy.is_format_1 {
             return Ok(Tracker::new(root, base.manifest, is_restored));
         }
+        tracker.old_point = Some(OldPoint {
+            manifest: base.manifest,
+            leader_epoch: base.header.leader_epoch,
+        });
+        break;
     }
     // An interrupted first copy, or one of format 1, has left most blocks.
     uploader.set_present(blocks::list(&*uploader.store)?);
-    Ok(Tracker::new(root, Manifest::default(), false))
+    Ok(tracker)
 }
 
 fn day(time_ms: i64) -> i64 {
