@@ -203,6 +203,18 @@ fn rot_from_before_the_upgrade_stays_out_of_the_first_new_copy() {
 
 #[test]
 fn pruning_a_prefix_of_both_formats_deletes_only_what_has_expired() {
+    let today = || UNIX_EPOCH.elapsed().unwrap().as_secs() / 86_400;
+    let (began, mut counts) = (today(), count_old_copies_on_days_7_and_8());
+    // Midnight adds a day with a copy.
+    if today() != began {
+        counts = count_old_copies_on_days_7_and_8();
+    }
+    assert_eq!(counts, [3, 0]);
+}
+
+/// Counts the copies of 0.6.0 that still restore after pruning.
+fn count_old_copies_on_days_7_and_8() -> Vec<usize> {
+    let mut counts = Vec::new();
     let (dir, store) = (fixture("0.6.0/backed-up"), fixture("0.6.0/objects"));
     let (url, times) = (str(&store.data), last_points(&store));
     // Each backup adds a day with a copy, and 0.6.0 stored its three copies for seven such days.
@@ -237,12 +249,12 @@ fn pruning_a_prefix_of_both_formats_deletes_only_what_has_expired() {
             std::thread::sleep(Duration::from_millis(20));
         }
         assert!(server.stop().success());
-        for time in &times {
-            let (code, _, err) = tool(&["restore", url, str(&Dir::new().data), "--at", time]);
-            assert_eq!(code == 0, day == 7, "{err}");
-        }
+        let restores =
+            |time: &&String| tool(&["restore", url, str(&Dir::new().data), "--at", time]).0 == 0;
+        counts.push(times.iter().filter(restores).count());
     }
     open_whole(&restore(&store.data).data, &["late", "restored"]).kill();
+    counts
 }
 
 /// Starts the volume's broker, without the `--listen` of the harness.
