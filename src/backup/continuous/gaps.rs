@@ -1,11 +1,12 @@
-//! Notices segments that were removed or cut by hand. Such a point restores only as damaged.
+//! Notices segments that were removed or cut by hand. A restore of such a point lacks their records.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
+use super::capture::kind;
 use super::compaction::log_base;
 use super::entry::LogState;
-use super::manifest::Manifest;
+use super::manifest::{Manifest, top_directory};
 use super::point::Point;
 use crate::backup::cut::CHECKPOINTS;
 use crate::backup::files::last_segment;
@@ -14,12 +15,15 @@ use crate::storage::data_dir::{
     Cleaned, Found, LeaderEpochs, Offsets, TOPICS, first_segment, parse_partition_dir,
     read_checkpoint,
 };
-use crate::storage::names::segment_file;
+use crate::storage::names::{CLEANED, FileKind, segment_file};
 
 #[derive(Default)]
 pub(super) struct Gaps {
     /// The first missing offset, by the directory of its partition.
     missing: HashMap<String, i64>,
+    /// Segments of compacted partitions, where only the removal itself shows the loss. Each has the
+    /// path of the segment before it.
+    vanished: HashMap<String, String>,
     has_checked_all: bool,
 }
 
@@ -77,11 +81,60 @@ impl Gaps {
                 self.missing.insert(dir.to_owned(), offset);
             }
         }
+        self.update_vanished(manifest, point);
+    }
+
+    /// Retention removes the oldest segments, and compaction replaces the first one that it merges.
+    /// So neither removes a segment after one that stays as it is.
+    fn update_vanished(&mut self, manifest: &Manifest, point: &Point) {
+        let changed: HashSet<_> = point.changed.iter().map(|change| &change.path).collect();
+        let logs: Vec<_> = point
+            .removed
+            .iter()
+            .filter(|path| log_base(path).is_some())
+            .collect();
+        for logs in logs.chunk_by(|a, b| top_directory(a) == top_directory(b)) {
+            let dir = logs
+                .first()
+                .and_then(|path| top_directory(path))
+                .unwrap_or_default();
+            let files = manifest.below(dir).map(|(path, _)| path);
+            if self.missing.contains_key(dir)
+                || changed.contains(&format!("{dir}/{CLEANED}"))
+                || files
+                    .clone()
+                    .any(|path| matches!(kind(path.as_ref()), FileKind::Replace(_)))
+            {
+                continue;
+            }
+            let kept: Vec<_> = files.filter(|path| log_base(path).is_some()).collect();
+            for &path in logs {
+                let (before, after) = kept.split_at(kept.partition_point(|&other| other < path));
+                if let (Some(&previous), Some(&next)) = (before.last(), after.first())
+                    && !changed.contains(previous)
+                    && manifest
+                        .entries
+                        .get(previous)
+                        .and_then(|entry| Some(entry.log?.next_offset))
+                        < log_base(next)
+                {
+                    self.vanished.insert(path.clone(), previous.clone());
+                }
+            }
+        }
+        let has = |path: &str| manifest.entries.contains_key(path);
+        self.vanished
+            .retain(|path, previous| !has(path) && has(previous));
     }
 
     pub(super) fn describe(&self) -> Option<String> {
-        let (dir, offset) = self.missing.iter().min()?;
-        Some(format!("{dir} lacks records from offset {offset}"))
+        if let Some((dir, offset)) = self.missing.iter().min() {
+            return Some(format!("{dir} lacks records from offset {offset}"));
+        }
+        let path = self.vanished.keys().min()?;
+        Some(format!(
+            "{path} was removed, but not by the broker (put it back from the previous copy, or accept the loss by restarting the backup)"
+        ))
     }
 }
 

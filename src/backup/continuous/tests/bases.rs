@@ -235,3 +235,24 @@ fn a_point_waits_for_a_compaction_that_replaced_unstored_records() {
     writer.round(NOW).unwrap();
     site.assert_restorable();
 }
+
+#[test]
+fn a_middle_segment_that_compaction_did_not_remove_is_reported_until_it_is_back() {
+    let mut site = compactable();
+    let mut writer = site.back_up();
+    compact(&mut site, "value-0-");
+    writer.is_continuous = false;
+    writer.round(NOW).unwrap();
+    assert_eq!(writer.problem(), None);
+    let path = site.data.join("state-0/00000000000000000002.log");
+    let content = fs::read(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    let mut writer = site.back_up();
+    writer.round(NOW).unwrap();
+    assert!(writer.problem().unwrap().contains("2.log was removed"));
+    fs::write(&path, content).unwrap();
+    writer.round(NOW).unwrap();
+    writer.wait_for_background();
+    writer.round(NOW).unwrap();
+    assert_eq!(writer.problem(), None);
+}

@@ -103,6 +103,7 @@ impl Life {
     fn store_point(&mut self) {
         let writer = &mut self.writer;
         retry(|| writer.round(self.day * DAY_MS));
+        assert_eq!(writer.stored.as_ref().unwrap().damage, None);
         writer.start_checkpoint();
         self.points.push(Expected {
             copy: copy_name(writer),
