@@ -20,6 +20,9 @@ const INSPECTION_INTERVAL: Duration = Duration::from_hours(1);
 const SHORT_INSPECTION_INTERVAL: Duration = Duration::from_mins(1);
 const EARLY_INSPECTIONS: u32 = 3;
 
+/// How long a stop looks for lost blocks. Larger backups rely on the inspections.
+const LAST_LISTING_MAX: Duration = Duration::from_secs(3);
+
 /// A point may be this late before the broker warns.
 const GRACE_MS: i64 = 60_000;
 
@@ -59,7 +62,7 @@ impl Job<'_> {
                 "{DAMAGED}, or give --allow-damage"
             )));
         }
-        writer.last_round(now_ms())?;
+        writer.last_round(now_ms(), Duration::MAX)?;
         writer.start_checkpoint();
         writer.wait_for_background();
         if let Some(inspection) =
@@ -196,7 +199,7 @@ impl<'a> Follower<'a> {
     fn finish(mut self) -> io::Result<()> {
         let failure = self
             .writer
-            .last_round(now_ms())
+            .last_round(now_ms(), LAST_LISTING_MAX)
             .err()
             .map(|error| self.job.failure(&error));
         self.problem = failure.clone().or_else(|| self.lasting_problem());

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::blocks::{self, Sha256, unusable};
 use super::catalog::{self, Catalog, DatedCopy, Points};
@@ -12,6 +13,7 @@ use super::parallel::{self, REQUESTS, lock};
 use super::point::{CHECKPOINTS, Checkpoint};
 use crate::backup::objects::ObjectStore;
 use crate::backup::{Console, verify};
+use crate::timeout::within;
 
 pub(super) const DAY_SECONDS: i64 = 86_400;
 
@@ -61,7 +63,7 @@ impl Inspection {
             Some(copy) if copy.list(&*self.store)?.has_all(0..=self.last) => Some(copy),
             _ => None,
         };
-        let lost = self.find_lost(current)?;
+        let lost = self.find_lost(self.has_points(current))?;
         let fork = catalog.fork();
         let is_newest = catalog.names().next_back() == Some(self.copy.as_str());
         let keep = self
@@ -76,19 +78,30 @@ impl Inspection {
         })
     }
 
-    /// Checks little more than the last point, which takes fewer requests than [`Self::run`].
-    pub(super) fn check_last_point(mut self) -> io::Result<Option<HashSet<Sha256>>> {
+    /// Checks little more than the last point. Listing the blocks takes longer as the data grows,
+    /// so it ends at `limit`, unless points are missing too.
+    pub(super) fn check_last_point(
+        mut self,
+        limit: Duration,
+    ) -> io::Result<Option<HashSet<Sha256>>> {
         self.needed.ledger = None;
-        self.find_lost(DatedCopy::read(&*self.store, &self.copy)?.as_ref())
+        if !self.has_points(DatedCopy::read(&*self.store, &self.copy)?.as_ref()) {
+            return self.find_lost(false);
+        }
+        within(limit, move || self.find_lost(true)).unwrap_or(Ok(None))
     }
 
-    fn find_lost(&self, copy: Option<&DatedCopy>) -> io::Result<Option<HashSet<Sha256>>> {
+    fn find_lost(&self, has_points: bool) -> io::Result<Option<HashSet<Sha256>>> {
         let present = blocks::list(&*self.store)?;
         let missing = self
             .needed
             .clone()
             .find_missing(&*self.store, &mut |hash| present.contains(&hash))?;
-        let has_points = copy.is_some_and(|copy| {
+        Ok((!has_points || !missing.is_empty()).then_some(missing))
+    }
+
+    fn has_points(&self, copy: Option<&DatedCopy>) -> bool {
+        copy.is_some_and(|copy| {
             copy.first.is_some()
                 && copy.last() >= self.last
                 && copy
@@ -97,8 +110,7 @@ impl Inspection {
                 && self
                     .checkpoint
                     .is_none_or(|stored| copy.checkpoints.contains(&stored))
-        });
-        Ok((!has_points || !missing.is_empty()).then_some(missing))
+        })
     }
 
     fn prune(&self, keep: Keep, catalog: &Catalog) -> io::Result<Vec<Sha256>> {

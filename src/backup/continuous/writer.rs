@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use indicatif::HumanBytes;
 
@@ -248,10 +249,10 @@ impl Writer {
     }
 
     /// The disk may be discarded next, so this also replaces a copy that has lost objects since the last inspection.
-    pub(super) fn last_round(&mut self, now_ms: i64) -> io::Result<()> {
+    pub(super) fn last_round(&mut self, now_ms: i64, listing_max: Duration) -> io::Result<()> {
         self.round(now_ms)?;
         if let Some(inspection) = self.inspection(None)
-            && let Some(blocks) = inspection.check_last_point()?
+            && let Some(blocks) = inspection.check_last_point(listing_max)?
         {
             self.note_lost(blocks);
             self.round(now_ms)?;

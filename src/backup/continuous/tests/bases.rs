@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::Duration;
 
 use super::site::{DAY_MS, NOW, Site, checkpoint, last_time, upkeep, wait_until};
 use crate::backup::continuous::upkeep::Keep;
@@ -182,7 +183,7 @@ fn a_base_whose_blocks_are_lost_or_archived_is_reported_and_uploaded_again() {
             assert!(upkeep(&mut writer, Keep::Days(7)).contains("archived"));
             writer.round(NOW).unwrap();
         } else {
-            writer.last_round(NOW).unwrap();
+            writer.last_round(NOW, Duration::MAX).unwrap();
         }
         assert!(writer.has_lost_history);
         site.assert_restorable();

@@ -153,3 +153,20 @@ fn the_recorded_age_is_that_of_the_last_stored_cut() {
     assert!(caught_up.good_ms > good.good_ms && caught_up.problem.is_none());
     site.assert_restorable();
 }
+
+#[test]
+fn a_stop_does_not_wait_for_a_long_listing_of_blocks() {
+    let site = Site::new();
+    let mut writer = site.back_up();
+    site.ask("PUT orders last");
+    let (release, gate) = std::sync::mpsc::channel();
+    site.store.on_request(move |line| {
+        if line == "LIST blocks" && gate.recv_timeout(Duration::from_mins(1)).is_err() {
+            return Fate::Refused;
+        }
+        Fate::Done
+    });
+    writer.last_round(NOW, Duration::from_millis(10)).unwrap();
+    release.send(()).unwrap();
+    site.assert_restorable();
+}

@@ -1,6 +1,7 @@
 //! Which directory may continue which copy.
 
 use std::fs;
+use std::time::Duration;
 
 use super::memory::Fate;
 use super::site::{NOW, Site, assert_fails, copy_name, last_time, upkeep};
@@ -196,7 +197,7 @@ fn a_single_point_that_a_move_would_bury_is_a_fork() {
         let mut new = old.restore(None, None).unwrap();
         old.ask("PUT orders last");
         old.store.fail("PUT copies", Fate::Delayed);
-        assert_fails(writer.last_round(NOW), "down");
+        assert_fails(writer.last_round(NOW, Duration::MAX), "down");
         old.store.recover();
         if !arrives_late {
             old.store.deliver();
