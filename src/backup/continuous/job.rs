@@ -149,6 +149,7 @@ pub(super) struct Follower<'a> {
     inspections: u32,
     inspection_error: Option<io::Error>,
     problem: Option<String>,
+    has_failed: bool,
     has_warned_unrecorded: bool,
 }
 
@@ -165,6 +166,7 @@ impl<'a> Follower<'a> {
             inspections: 0,
             inspection_error: None,
             problem: None,
+            has_failed: false,
             has_warned_unrecorded: false,
         };
         follower.writer.is_continuous = true;
@@ -173,7 +175,11 @@ impl<'a> Follower<'a> {
     }
 
     pub(super) fn round(&mut self) {
-        let problem = match self.writer.round(now_ms()) {
+        let result = self.writer.round(now_ms());
+        // The errors of one outage differ, because they name objects. `status` has the latest.
+        let is_same_outage = self.has_failed && result.is_err();
+        self.has_failed = result.is_err();
+        let problem = match result {
             Ok(()) => {
                 self.inspect();
                 self.writer.start_checkpoint();
@@ -188,7 +194,7 @@ impl<'a> Follower<'a> {
             console, location, ..
         } = self.job;
         match &problem {
-            _ if problem == self.problem => {}
+            _ if is_same_outage || problem == self.problem => {}
             Some(problem) => (console.warn)(problem),
             None => (console.print)(&format!("the backup to {location} works again")),
         }
@@ -212,7 +218,7 @@ impl<'a> Follower<'a> {
     }
 
     fn lasting_problem(&self) -> Option<String> {
-        const LOST: &str = "its earlier copies are gone or incomplete, so it started a new copy; check the mount, the endpoint and any lifecycle rule, and restart it to end this warning";
+        const LOST: &str = "its earlier copies are gone, incomplete or archived, so it started a new copy; check the mount, the endpoint and any lifecycle rule, and restart it to end this warning";
         let lost = self.writer.has_lost_history.then(|| LOST.to_owned());
         let unchecked = self
             .inspection_error

@@ -1,13 +1,14 @@
 //! Which bytes a round stores.
 
 use std::fs::{self, File};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::memory::Fate;
-use super::site::{CONSOLE, NOW, Site, last_time};
-use crate::backup::continuous::Job;
+use super::site::{CONSOLE, NOW, Site, last_time, wait_until};
 use crate::backup::continuous::job::Follower;
 use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::{Job, blocks};
 use crate::backup::objects::Location;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::last_backup::{Kind, LastBackup};
@@ -119,17 +120,21 @@ fn cleanup_is_not_paused_during_a_request() {
     site.assert_restorable();
 }
 
+fn job<'a>(site: &'a Site, location: &'a Location) -> Job<'a> {
+    Job {
+        root: &site.data,
+        location,
+        store: site.store.clone(),
+        keep: Some(7),
+        console: CONSOLE,
+    }
+}
+
 #[test]
 fn the_recorded_age_is_that_of_the_last_stored_cut() {
     let site = Site::new();
     let location = Location::Path("memory".into());
-    let job = Job {
-        root: &site.data,
-        location: &location,
-        store: site.store.clone(),
-        keep: Some(7),
-        console: CONSOLE,
-    };
+    let job = job(&site, &location);
     let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
     let mut round = || {
         follower.round();
@@ -168,5 +173,40 @@ fn a_stop_does_not_wait_for_a_long_listing_of_blocks() {
     });
     writer.last_round(NOW, Duration::from_millis(10)).unwrap();
     release.send(()).unwrap();
+    site.assert_restorable();
+}
+
+#[test]
+fn an_outage_is_logged_once() {
+    static WARNINGS: AtomicUsize = AtomicUsize::new(0);
+    let (site, location) = (Site::new(), Location::Path("memory".into()));
+    let mut job = job(&site, &location);
+    job.console.warn = |_| {
+        WARNINGS.fetch_add(1, Ordering::Relaxed);
+    };
+    let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
+    follower.round();
+    site.store.fail("PUT", Fate::Refused);
+    for _ in 0..3 {
+        site.put("orders", 1000);
+        follower.round();
+    }
+    assert_eq!(WARNINGS.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn the_broker_still_warns_of_archived_blocks_after_they_are_uploaded_again() {
+    let (site, location) = (Site::new(), Location::Path("memory".into()));
+    site.put("orders", 50_000);
+    site.back_up();
+    let job = job(&site, &location);
+    let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
+    let blocks = blocks::list(&*site.store).unwrap();
+    site.store.state().archived = blocks.iter().map(|hash| hash.block_key()).collect();
+    wait_until(|| {
+        follower.round();
+        let warnings = site.warnings();
+        warnings.contains("archived") && warnings.contains("started a new copy")
+    });
     site.assert_restorable();
 }

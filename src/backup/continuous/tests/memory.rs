@@ -130,7 +130,7 @@ impl ObjectStore for Memory {
             Fate::Delayed => state.delayed.push((key.to_owned(), content.to_vec())),
             Fate::Refused => {}
         }
-        respond(fate)
+        respond(fate).map_err(|error| io::Error::other(format!("{key}: {error}")))
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {

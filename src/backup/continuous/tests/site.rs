@@ -91,6 +91,14 @@ impl Site {
         assert!(reply.starts_with("OK"), "{line:.60}: {reply}");
     }
 
+    /// What `status` shows.
+    pub(super) fn warnings(&self) -> String {
+        let mut stream = TcpStream::connect(self.broker.as_ref().unwrap().addr()).unwrap();
+        stream.write_all(b"WARNINGS\n").unwrap();
+        stream.shutdown(std::net::Shutdown::Write).unwrap();
+        io::read_to_string(stream).unwrap()
+    }
+
     /// Appends a record that hardly compresses.
     pub(super) fn put(&self, topic: &str, bytes: usize) {
         let mut rng = fastrand::Rng::with_seed(bytes as u64);
@@ -237,7 +245,7 @@ pub(super) fn checkpoint(writer: &mut Writer) {
     writer.wait_for_background();
 }
 
-pub(super) fn wait_until(is_done: impl Fn() -> bool) {
+pub(super) fn wait_until(mut is_done: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_mins(2);
     while !is_done() {
         assert!(Instant::now() < deadline);
