@@ -74,7 +74,7 @@ impl Cluster {
         positions: &[(Partition, i64)],
         max_bytes: usize,
         max_wait_ms: i32,
-        visit: impl FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
+        visit: &mut dyn FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
     ) -> Result<()> {
         let partition_bytes = max_bytes / positions.len().min(max_bytes / FETCH_BYTES).max(1);
         self.fetch_each(positions, max_bytes, partition_bytes, max_wait_ms, visit)
@@ -87,7 +87,7 @@ impl Cluster {
         max_bytes: usize,
         partition_bytes: usize,
         max_wait_ms: i32,
-        mut visit: impl FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
+        visit: &mut dyn FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
     ) -> Result<()> {
         let share = |count: usize| i32::try_from(max_bytes / count.max(1)).unwrap_or(i32::MAX);
         let partition_max_bytes = i32::try_from(partition_bytes).unwrap_or(i32::MAX);
@@ -142,7 +142,7 @@ impl Cluster {
     pub(crate) fn produce(
         &mut self,
         waves: &[Vec<(Partition, Vec<u8>)>],
-        mut acknowledge: impl FnMut(&Partition, Result<i64>) -> Result<()>,
+        acknowledge: &mut dyn FnMut(&Partition, Result<i64>) -> Result<()>,
     ) -> Result<()> {
         let mut requests = VecDeque::new();
         let mut in_flight = 0;
@@ -151,7 +151,7 @@ impl Cluster {
             while in_flight + wave.len() > BATCHES_IN_FLIGHT_MAX
                 && let Some(node) = requests.pop_front()
             {
-                in_flight = in_flight.saturating_sub(self.receive_acks(node, &mut acknowledge)?);
+                in_flight = in_flight.saturating_sub(self.receive_acks(node, acknowledge)?);
             }
             let batches = wave.iter().map(|(p, batch)| ProducePartition {
                 index: p.index,
@@ -177,7 +177,7 @@ impl Cluster {
             in_flight += wave.len();
         }
         for node in requests {
-            in_flight = in_flight.saturating_sub(self.receive_acks(node, &mut acknowledge)?);
+            in_flight = in_flight.saturating_sub(self.receive_acks(node, acknowledge)?);
         }
         if in_flight > 0 {
             return Err(Error::Retriable(format!(
@@ -205,7 +205,7 @@ impl Cluster {
     fn receive_acks(
         &mut self,
         node: i32,
-        acknowledge: &mut impl FnMut(&Partition, Result<i64>) -> Result<()>,
+        acknowledge: &mut dyn FnMut(&Partition, Result<i64>) -> Result<()>,
     ) -> Result<usize> {
         let frame = self.node(node)?.receive()?;
         let (mut count, mut failures) = (0, Failures::default());

@@ -286,8 +286,11 @@ impl Session<'_> {
             .collect();
         let mut chunks = Vec::new();
         let now_ms = self.state.journal.target_time_ms();
-        self.source
-            .fetch(&positions, max_bytes, wait_ms.into(), |source, result| {
+        self.source.fetch(
+            &positions,
+            max_bytes,
+            wait_ms.into(),
+            &mut |source, result| {
                 if let Some(cursor) = self.cursors.get_mut(source)
                     && let Some(placement) = self.state.journal.placements.get(&cursor.target)
                 {
@@ -306,7 +309,8 @@ impl Session<'_> {
                     cursor.empty_at.take_if(|_| cursor.is_at_end);
                 }
                 Ok(())
-            })?;
+            },
+        )?;
         if self.find_request_limits(&chunks)? {
             // This packs the same records within the limit.
             return self.read(max_bytes, 0);
@@ -460,7 +464,7 @@ impl Session<'_> {
             let placement = state.journal.placements.get(partition);
             placement.map_or(offset, |placement| placement.map.to_source(offset))
         };
-        let result = self.target.produce(waves, |partition, mut result| {
+        let result = self.target.produce(waves, &mut |partition, mut result| {
             let next = expected.get_mut(partition).and_then(VecDeque::pop_front);
             let (planned, count) = next.ok_or_else(|| foreign_records(partition))?;
             if let Err(Error::Topics(errors)) = &mut result {
@@ -606,7 +610,7 @@ impl Session<'_> {
         while !unchecked.is_empty() {
             let positions: Vec<_> = unchecked.clone().into_iter().collect();
             self.target
-                .fetch(&positions, 4 * FETCH_BYTES, 0, |partition, result| {
+                .fetch(&positions, 4 * FETCH_BYTES, 0, &mut |partition, result| {
                     let head = BatchHead::parse(result.records.bytes());
                     let placement = self.state.journal.placements.get(partition);
                     let (Ok(head), Some(Placement { producer, .. })) = (head, placement) else {

@@ -11,7 +11,7 @@ use super::reader::Reader;
 use super::topics::foreign_records;
 use super::{SOURCE, Session, TARGET};
 use crate::kafka_client::{Bound, Cluster, Error, FETCH_BYTES, Failures, Partition, Result};
-use crate::ordered::SortedPairs;
+use crate::ordered::{SharedSort, SortedPairs};
 
 /// The first attempt reads this much of each partition, so that one response covers many.
 const PROBE_BYTES_MIN: usize = 16 << 10;
@@ -174,7 +174,7 @@ impl Comparison<'_> {
         let (first, last) = history.deleted_keys.unwrap_or((0, -1));
         let expired = history.skipped_keys_end.max(history.late_gaps_end)..log_start;
         offsets.retain(|offset| !expired.contains(offset) || (first..=last).contains(offset));
-        offsets.sort_unstable();
+        offsets.order_by(Ord::cmp);
         history.deleted_keys = offsets.first().copied().zip(offsets.last().copied());
         (history.may_lack_tombstones, history.late_gaps_end) = (!offsets.is_empty(), 0);
         let in_copy = |&offset| map.to_target(offset).to_string();
@@ -303,8 +303,12 @@ impl Session<'_> {
                 .iter()
                 .map(|(partition, read)| (partition.clone(), read.offset));
             let positions = positions.last_by_key();
-            self.source
-                .fetch_each(&positions, FETCH_BYTES, bytes, 0, |partition, result| {
+            self.source.fetch_each(
+                &positions,
+                FETCH_BYTES,
+                bytes,
+                0,
+                &mut |partition, result| {
                     if let Some(&read) = pending.get(partition) {
                         let fetched = Fetched::parse(partition, result, read.offset..read.end)?;
                         if !fetched.range.is_empty() {
@@ -316,7 +320,8 @@ impl Session<'_> {
                         }
                     }
                     Ok(())
-                })?;
+                },
+            )?;
             if pending.len() == positions.len() {
                 break;
             }

@@ -181,7 +181,7 @@ impl Journal {
             self.end = self.end.max(target.offset(&partition, Bound::Start)?);
         }
         while self.end < end {
-            target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, |_, result| {
+            target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, &mut |_, result| {
                 let fetched = Fetched::parse(&partition, result, self.end..end)?;
                 fetched.for_each(|_, offset, record, _| {
                     self.clock = Some((record.timestamp, Instant::now()));
@@ -261,7 +261,7 @@ impl Journal {
         for batch in packer.finish() {
             let count = batch.count;
             let wave = vec![(self.partition.clone(), producer.stamp(batch, end))];
-            target.produce(&[wave], |_, offset| {
+            target.produce(&[wave], &mut |_, offset| {
                 if offset? == end {
                     Ok(())
                 } else {

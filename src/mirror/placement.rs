@@ -9,6 +9,7 @@ use super::batches::{Batch, Digest};
 use super::offset_map::OffsetMap;
 use crate::format::batch;
 use crate::kafka_client::{Cluster, Result, check};
+use crate::ordered::CollectTree;
 use crate::protocol::wire::Uuid;
 use crate::protocol::wire::messages::produce_fetch::InitProducerIdRequest;
 use crate::record::ProducerEpoch;
@@ -260,7 +261,7 @@ impl Placement {
     /// What may still arrive if the partition ends at `end`.
     pub(super) fn in_flight_at(&self, end: i64) -> InFlight {
         InFlight {
-            ends: self.in_flight.ends.range(end + 1..).copied().collect(),
+            ends: self.in_flight.ends.range(end + 1..).copied().collect_tree(),
             alternatives: self.alternatives(end).cloned().collect(),
             lookalikes: self.lookalikes(end).cloned().collect(),
         }

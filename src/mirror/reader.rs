@@ -42,7 +42,7 @@ impl<'a> Reader<'a> {
         while self.records.is_empty() && !self.unread.is_empty() {
             let position = [(self.partition.clone(), self.unread.start)];
             self.cluster
-                .fetch(&position, FETCH_BYTES, 500, |partition, result| {
+                .fetch(&position, FETCH_BYTES, 500, &mut |partition, result| {
                     let fetched = Fetched::parse(partition, result, self.unread.clone())?;
                     self.unread.start = fetched.range.end;
                     self.has_gaps |= fetched.has_gaps;

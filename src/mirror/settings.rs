@@ -81,7 +81,7 @@ impl Settings {
             (TIMESTAMP_TYPE, "LogAppendTime"),
         ];
         let settings = settings.map(|(name, value)| (name, value.to_owned()));
-        Self(settings.into())
+        Self(settings.into_iter().collect_tree())
     }
 
     fn get(&self, name: &str) -> &str {

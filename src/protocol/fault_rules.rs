@@ -7,6 +7,7 @@ use crate::api::faults::{Action, Rule};
 use crate::api::outcome::{NAME_BYTES_MAX, TraceFilter, Word};
 use crate::api::quoted;
 use crate::api::units::DURATIONS;
+use crate::ordered::CollectTree;
 
 use super::wire::{APIS, ErrorCode};
 
@@ -82,8 +83,10 @@ fn split_words(text: &str) -> Result<Vec<String>, String> {
 
 /// The body of `POST /api/faults`.
 pub(crate) fn to_json(fields: &[Field]) -> String {
-    let pairs = fields.iter().cloned();
-    pairs.collect::<serde_json::Value>().to_string()
+    let pairs = fields
+        .iter()
+        .map(|(name, value)| (name.clone(), serde_json::Value::from(value.as_str())));
+    serde_json::Value::Object(pairs.collect_tree()).to_string()
 }
 
 /// Refuses a rule that is incomplete or could never fire.

@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::auth::Operation::{Alter, Describe, Write};
 use crate::broker::SchemaRecord;
 use crate::fs::Fs;
+use crate::ordered::CollectTree;
 
 use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, named, refusal, subject_in_full,
@@ -249,10 +250,10 @@ impl<F: Fs> Call<'_, F> {
     pub(crate) fn put_setting(&self, setting: Setting, name: &str) -> Handled {
         let scope = self.scope(name, Describe)?;
         let given = self.members(setting)?;
-        let response: Value = given
+        let pairs = given
             .iter()
-            .map(|((name, ..), value)| (*name, value.clone()))
-            .collect();
+            .map(|((name, ..), value)| (String::from(*name), value.clone()));
+        let response = Value::Object(pairs.collect_tree());
         // KafkaJS's client sets the level with each registration. Asking for the one in force is no change.
         let may = |operation| self.caller.may(operation, resource(&scope));
         if !(may(Alter) && self.has_writes)

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use super::limits::{self, Error, refuse};
-use crate::ordered::SharedSort;
+use crate::ordered::{CollectTree, SharedSort};
 
 #[derive(Debug, Clone)]
 pub(super) enum Json {
@@ -41,10 +41,12 @@ impl Json {
             Self::Number(text) => text.parse().unwrap_or_default(),
             Self::String(text) => text.as_str().into(),
             Self::Array(items) => items.iter().map(Self::to_value).collect(),
-            Self::Object(members) => members
-                .iter()
-                .map(|(name, _, value)| (name, value.to_value()))
-                .collect(),
+            Self::Object(members) => {
+                let pairs = members
+                    .iter()
+                    .map(|(name, _, value)| (String::from(name), value.to_value()));
+                serde_json::Value::Object(pairs.collect_tree())
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::{Arg, ArgAction, ArgGroup, Command, Parser};
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, Parser};
 
 use crate::api::quoted;
 use crate::cli::{secrets, start_words};
@@ -22,8 +22,12 @@ pub(super) fn parse_strictly<T: Parser>(args: &[OsString]) -> Result<T, clap::Er
 
 /// An option may be abbreviated or have a single dash, and a word that belongs to no option is ignored.
 pub(super) fn parse<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
+    T::from_arg_matches(&lenient_matches(T::command(), args)?)
+}
+
+fn lenient_matches(command: Command, args: &[OsString]) -> Result<ArgMatches, clap::Error> {
     start_words();
-    let command = T::command()
+    let command = command
         .version(env!("CARGO_PKG_VERSION"))
         .infer_long_args(true)
         .arg(Arg::new(STRAY_WORDS).action(ArgAction::Append).hide(true));
@@ -40,7 +44,7 @@ pub(super) fn parse<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
         let word = quoted(secrets::masked(word).as_bytes());
         log::warn!("'{word}' belongs to no option and is ignored, as in Kafka");
     }
-    T::from_arg_matches(&matches)
+    Ok(matches)
 }
 
 fn with_two_dashes(word: &OsString, command: &Command) -> OsString {

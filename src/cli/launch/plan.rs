@@ -109,7 +109,10 @@ impl Plan {
         values: impl IntoIterator<Item = impl Into<OsString>>,
         origin: &Origin,
     ) {
-        let mut values: Vec<_> = values.into_iter().map(Into::into).collect();
+        self.set_values(name, values.into_iter().map(Into::into).collect(), origin);
+    }
+
+    fn set_values(&mut self, name: &str, mut values: Vec<OsString>, origin: &Origin) {
         if name == "create-topic" {
             values.extend_from_slice(self.flag(name));
         } else if self.rank(name) > Some(origin.rank) {

@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use crate::cli::target::is_match;
-use crate::ordered::SortedPairs;
+use crate::ordered::{CollectTree, SortedPairs};
 use crate::properties::{decode, parse_java};
 
 use super::plan::{Origin, Rank};
@@ -130,7 +130,7 @@ pub(super) fn topic_variables() -> Properties {
         let origin = Origin::new(Rank::KafkaVariable, name);
         Some((dotted(name.trim_start_matches("KAFKA_")), (value, origin)))
     });
-    found.collect()
+    found.collect_tree()
 }
 
 /// `config` holds `name=value` pairs separated by spaces. Each becomes a property, so that a second `config` does not replace the first.

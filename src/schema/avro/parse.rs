@@ -10,6 +10,7 @@ use super::types::{
     Field, Kind, PRIMITIVES, Template, Type, TypeId, Types, is_type_word, placeholder, relative,
     split_name,
 };
+use crate::ordered::CollectTree;
 
 /// Members of a type that are not custom properties.
 const TYPE_MEMBERS: &str = "aliases doc fields items name namespace size symbols type values";
@@ -252,7 +253,8 @@ impl Parser {
             .insert(id, (word.to_owned(), members));
         if let Some(defined) = self.types.all.get_mut(id) {
             (defined.kind, defined.positions) = (kind, positions);
-            (defined.aliases, defined.logical) = (aliases.into_iter().collect(), Logical::of(json));
+            (defined.aliases, defined.logical) =
+                (aliases.into_iter().collect_tree(), Logical::of(json));
         }
         Ok(id)
     }
@@ -334,7 +336,7 @@ impl Parser {
         self.push("}");
         Ok(Field {
             name: name.to_owned(),
-            aliases: aliases.into_iter().map(str::to_owned).collect(),
+            aliases: aliases.into_iter().map(str::to_owned).collect_tree(),
             of,
             default,
         })

@@ -255,10 +255,11 @@ impl<'a> Splitter<'a> {
                 }
                 _ if is_in(SUBSCHEMAS, keyword) => inner(value)?,
                 (_, Json::Object(all), _) if is_in(SCHEMA_MAPS, keyword) => {
-                    let members = all
-                        .iter()
-                        .map(|(name, _, schema)| Ok((name, inner(schema)?)));
-                    members.collect::<Result<_, Error>>()?
+                    let mut members = Map::new();
+                    for (name, _, schema) in all {
+                        members.insert(name.into(), inner(schema)?);
+                    }
+                    members.into()
                 }
                 _ => value.to_value(),
             };

@@ -2,7 +2,6 @@
 //!
 //! The library prints only the well-known types that hold no float: it omits `-0.0`, prints a wrapped NaN as null, and has no order for maps.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use base64::Engine as _;
@@ -16,7 +15,7 @@ use super::super::json;
 use super::super::limits::{self, Error, STEPS_MAX};
 use super::super::wire::{Framed, Style};
 use super::compile::{File, invalid};
-use crate::ordered::CollectTree;
+use crate::ordered::SortedPairs;
 use crate::timestamp;
 
 /// The messages of `google.protobuf` that have their own form in JSON.
@@ -163,7 +162,7 @@ impl Printer {
                     Some(name) => (name.to_owned(), value),
                     None => (Value::from(key.clone()).to_string(), value),
                 });
-                for (name, value) in named.collect_tree::<BTreeMap<_, _>>() {
+                for (name, value) in named.last_by_key() {
                     json::write_name(&name, &mut self.out);
                     self.value(value, &entry.map_entry_value_field().kind(), depth + 1)?;
                 }

@@ -25,11 +25,15 @@ pub(super) fn named<'a, const N: usize>(
     names: [&str; N],
 ) -> Result<[Value<'a>; N], Fault> {
     let mut values = [const { None }; N];
+    fill(query, &names, &mut values).map(|()| values)
+}
+
+fn fill<'a>(query: Query<'a>, names: &[&str], values: &mut [Value<'a>]) -> Result<(), Fault> {
     let given = query.parameters();
     for (name, value) in given.filter(|(name, _)| **name != *ISOLATION.as_bytes()) {
         let place = names.iter().position(|known| known.as_bytes() == &*name);
         let Some(place) = place.and_then(|place| values.get_mut(place)) else {
-            let known = match names.as_slice() {
+            let known = match names {
                 [] => "it takes none".to_owned(),
                 names => format!("it takes {}", names.join(", ")),
             };
@@ -46,7 +50,7 @@ pub(super) fn named<'a, const N: usize>(
             return Err(Fault::bad(format!("{} is given twice", quoted(&name))));
         }
     }
-    Ok(values)
+    Ok(())
 }
 
 /// A number in the range, if it is given.
