@@ -1,4 +1,7 @@
 //! When groups and their offsets expire.
+//!
+//! A pass keeps only its position between turns. Each group is checked and deleted in one step, so
+//! one that is used again during the pass stays.
 
 use super::Coordinator;
 use crate::api::{GroupKind, GroupState, Now, quoted};
@@ -6,44 +9,76 @@ use crate::broker::configs::Config;
 use crate::broker::groups::EMPTY_GROUP_RETENTION;
 use crate::broker::groups::committed::offset_record::OffsetKey;
 use crate::fs::Fs;
+use crate::work::{self, Budget};
 
 /// The most timeouts of members that one call handles.
 const EXPIRIES_MAX: usize = 64;
 
 impl<F: Fs> Coordinator<'_, F> {
-    /// Deletes the groups and offsets that nobody uses any more.
+    /// One slice of the pass that deletes the groups and offsets that nobody uses any more.
     pub(in crate::broker) fn expire_groups(&mut self, now: Now) {
-        let retention_ms = self.note_members(now);
-        for group in self.transactions.staged_groups() {
-            self.groups.committed.note_use(group, now.wall_ms);
+        self.groups.set_time(now.wall_ms);
+        let retention_ms = self.retention_ms();
+        let budget = Budget::new(work::PHASE / 4);
+        let mut from = std::mem::take(&mut self.groups.expiry.next_group);
+        loop {
+            let next = self.groups.group_ids(&from).next().map(<[u8]>::to_vec);
+            let Some(group) = next else {
+                return self.groups.end_expiry_pass(now.mono);
+            };
+            if budget.is_spent() {
+                self.groups.expiry.next_group = group;
+                return;
+            }
+            self.expire_group(&group, retention_ms, now);
+            // The lowest id after this one.
+            from = group;
+            from.push(0);
         }
+    }
+
+    fn retention_ms(&self) -> i64 {
+        let settings = self.store.in_force(None);
+        let minutes = settings.value(Config::OffsetsRetentionMinutes);
+        minutes.saturating_mul(60_000)
+    }
+
+    fn expire_group(&mut self, group: &[u8], retention_ms: i64, now: Now) {
+        work::charge(work::CALL);
         let context = std::rc::Rc::clone(&self.store.context);
         let restored_ms = self.store.restored_ms();
-        let age_ms = |time| context.idle_ms(restored_ms.max(time));
-        for name in self.groups.expire(retention_ms, now.mono, age_ms) {
+        let is_old = |time: i64| context.idle_ms(restored_ms.max(time)) >= retention_ms;
+        let is_idle = self.groups.note_last_use(group).is_some_and(is_old);
+        let is_staged = self.transactions.has_staged(group);
+        if is_idle && !is_staged && !self.groups.is_needed(group) {
+            work::charge(2 * work::CALL);
             log::info!(
                 "expired group={}, unused for minutes={}",
-                quoted(&name),
+                quoted(group),
                 retention_ms / 60_000
             );
-            self.groups.drop_empty_metadata(&name);
+            return self.groups.delete_expired(group);
         }
-        let ids: Vec<Box<[u8]>> = self.groups.kafka_group_ids().map(Into::into).collect();
-        for group in &ids {
-            match self
-                .groups
-                .group_view(group)
-                .and_then(|view| view.empty_since())
+        self.store_last_use(group, retention_ms);
+        if is_staged {
+            self.groups.committed.note_use(group, now.wall_ms);
+        }
+        self.groups.free_idle_partitions(group);
+        if !self.groups.is_kafka_group(group) {
+            return;
+        }
+        let empty_since = self
+            .groups
+            .group_view(group)
+            .and_then(|view| view.empty_since());
+        match empty_since {
+            None => self.expire_unsubscribed(group, is_old),
+            Some(since)
+                if since + EMPTY_GROUP_RETENTION <= now.mono && self.groups.is_unknown(group) =>
             {
-                None => self.expire_unsubscribed(group, |time| age_ms(time) >= retention_ms),
-                Some(since)
-                    if since + EMPTY_GROUP_RETENTION <= now.mono
-                        && self.groups.is_unknown(group) =>
-                {
-                    self.groups.drop_empty_metadata(group);
-                }
-                Some(_) => {}
+                self.groups.drop_empty_metadata(group);
             }
+            Some(_) => {}
         }
     }
 
@@ -75,23 +110,23 @@ impl<F: Fs> Coordinator<'_, F> {
         }
     }
 
-    /// Has the next flush write which groups have members, or had some lately, so that `offsets.retention.minutes` counts from then after a start, too. Returns that
-    /// time in milliseconds; what a start knows is late by a hundredth of it at most.
-    pub(in crate::broker) fn note_members(&mut self, now: Now) -> i64 {
-        let minutes = self
-            .store
-            .in_force(None)
-            .value(Config::OffsetsRetentionMinutes);
-        let retention_ms = minutes.saturating_mul(60_000);
+    /// Before a stop: has the last flush store which groups have members, or had some lately.
+    pub(in crate::broker) fn note_members(&mut self, now: Now) {
         self.groups.set_time(now.wall_ms);
-        for group in self.groups.note_members(retention_ms / 100) {
-            self.recommit(&group);
+        let retention_ms = self.retention_ms();
+        let groups: Vec<Box<[u8]>> = self.groups.group_ids(b"").map(Into::into).collect();
+        for group in &groups {
+            self.groups.note_last_use(group);
+            self.store_last_use(group, retention_ms);
         }
-        retention_ms
     }
 
-    /// Stores one of a group's offsets again, with the current time. That must not renew an offset that `expire_unsubscribed` would delete.
-    fn recommit(&mut self, group: &[u8]) {
+    /// Stores one of a group's offsets again, so that a restart knows its last use to within a
+    /// hundredth of the retention. It must not renew one that `expire_unsubscribed` would delete.
+    fn store_last_use(&mut self, group: &[u8], retention_ms: i64) {
+        if !self.groups.committed.is_stale(group, retention_ms / 100) {
+            return;
+        }
         let subscribed = self
             .groups
             .group_view(group)

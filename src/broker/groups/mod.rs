@@ -12,6 +12,7 @@ pub(super) mod classic;
 pub(super) mod committed;
 pub(super) mod configs;
 pub(super) mod events;
+mod expiry;
 pub(super) mod heartbeat;
 mod line;
 pub(super) mod metadata;
@@ -48,9 +49,6 @@ pub(super) const EMPTY_GROUP_RETENTION: Duration = Duration::from_mins(10);
 
 /// Pairs of a group and a topic that its members consume, at most: each costs memory for as long as the group is remembered.
 const SUBSCRIPTIONS_MAX: usize = 100_000;
-
-/// Interval between group-expiry passes. The first comes so long after a start, when consumers can be back.
-const EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
 
 /// What an ACK or COMMIT waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,8 +171,7 @@ pub(super) struct Groups {
     events: events::Events,
     /// Members that can go on from the next turn on.
     opening: Vec<ConnectionId>,
-    /// When the next pass over unused groups begins, by the monotonic clock.
-    next_expiry: Duration,
+    pub(super) expiry: expiry::ExpiryPass,
     /// The wall clock, as last told.
     wall_ms: i64,
 }
@@ -183,7 +180,7 @@ impl Groups {
     pub(super) fn new(started: Duration, classic: classic::Classic) -> Self {
         Self {
             classic,
-            next_expiry: started.saturating_add(EXPIRY_INTERVAL),
+            expiry: expiry::ExpiryPass::after(started),
             wall_ms: i64::MIN,
             ..Self::default()
         }
@@ -372,6 +369,7 @@ impl Groups {
         for connection in &subscription.members {
             self.members.remove(connection);
         }
+        crate::work::charge(self.underway.len() * crate::work::ITEM);
         self.underway
             .retain(|_, underway| underway.subscription != id);
         if let Some(group) = self.by_name.get_mut(&subscription.group) {
@@ -390,69 +388,6 @@ impl Groups {
             self.shares.remove(name, None);
         }
         self.drop_subscriptions(group);
-    }
-
-    /// When [`Groups::expire`] wants to be called.
-    pub(in crate::broker) fn expiry_due(&self) -> Option<Duration> {
-        (!self.is_empty() || !self.classic.is_empty() || !self.heartbeat.is_empty())
-            .then_some(self.next_expiry)
-    }
-
-    /// Takes note of when each group with committed offsets had members last ([`Committed::note_members`]).
-    pub(in crate::broker) fn note_members(&mut self, slack_ms: i64) -> Vec<Rc<[u8]>> {
-        let mut committed = std::mem::take(&mut self.committed);
-        let stale = committed.note_members(slack_ms, |name| match self.live_kind(name) {
-            Some(_) => self.wall_ms,
-            None => self
-                .by_name
-                .get(name)
-                .map_or(i64::MIN, |found| found.used_ms),
-        });
-        self.committed = committed;
-        stale
-    }
-
-    /// Forgets the groups without members in which nobody came, went or committed for `retention_ms`. `age_ms` gives the age of a time. Returns their names.
-    pub(in crate::broker) fn expire(
-        &mut self,
-        retention_ms: i64,
-        mono: Duration,
-        age_ms: impl Fn(i64) -> i64,
-    ) -> BTreeSet<Rc<[u8]>> {
-        self.next_expiry = mono.saturating_add(EXPIRY_INTERVAL);
-        let mut expired = BTreeSet::new();
-        let mut unused = Vec::new();
-        for (name, group) in &self.by_name {
-            if !self.has_consumers(name) {
-                unused.extend(group.subscriptions.values().copied());
-                let committed_ms = self.committed.used_ms(name).unwrap_or(i64::MIN);
-                let used_ms = group.used_ms.max(committed_ms);
-                if age_ms(used_ms) >= retention_ms && self.configs.replayed_queue(name).is_none() {
-                    expired.insert(Rc::clone(name));
-                }
-            }
-        }
-        for id in unused {
-            if let Some(subscription) = self.subscriptions.get_mut(id.0) {
-                let mut parts = subscription.parts.iter().zip(0_u32..);
-                let is_needed = parts.any(|(part, number)| {
-                    let is_committed = || self.committed.get(subscription.place(number)).is_some();
-                    part.is_underway || part.is_owed && !is_committed()
-                });
-                if !is_needed {
-                    subscription.parts = Vec::new();
-                }
-            }
-        }
-        for name in &expired {
-            self.drop_subscriptions(name);
-        }
-        let is_in_use = |group: &[u8]| {
-            self.by_name.contains_key(group) || self.configs.replayed_queue(group).is_some()
-        };
-        let committed = &mut self.committed;
-        expired.extend(committed.expire(retention_ms, age_ms, is_in_use));
-        expired
     }
 
     fn is_unused(&self, subscription: &Subscription) -> bool {

@@ -426,9 +426,14 @@ impl Transactions {
         !self.staged.is_empty() && self.staged.contains_key(&OffsetKey::new(place))
     }
 
-    /// The group of each staged offset.
-    pub(in crate::broker) fn staged_groups(&self) -> impl Iterator<Item = &[u8]> {
-        self.staged.keys().map(|key| key.place().group)
+    /// Whether a transaction may still change an offset of the group.
+    pub(in crate::broker) fn has_staged(&self, group: &[u8]) -> bool {
+        let mut later = self
+            .staged
+            .range(OffsetKey::new(Place::new(group, "", 0))..);
+        later
+            .next()
+            .is_some_and(|(key, _)| key.place().group == group)
     }
 
     /// A plain commit waits for the flush. If it is stored, it wins over the offsets that were staged before it.

@@ -289,6 +289,8 @@ impl Committed {
     /// Forgets an offset, on the disk as well.
     pub(in crate::broker) fn forget(&mut self, place: Place<'_>) {
         if self.get(place).is_some() {
+            // Includes the flush that writes the tombstone.
+            crate::work::charge(2 * crate::work::CALL);
             let key = offset_record::key(place);
             self.forgotten.insert(&place.topic.into(), key);
         }
@@ -435,6 +437,7 @@ impl Committed {
         is_old: impl Fn(i64) -> bool,
     ) -> impl Iterator<Item = Place<'_>> {
         self.entries_of(group)
+            .inspect(|_| crate::work::charge(crate::work::ITEM))
             .filter(move |(_, entry)| entry.pending.is_none() && is_old(entry.committed_ms))
             .map(|(place, _)| place)
     }
@@ -490,20 +493,10 @@ impl Committed {
         }
     }
 
-    /// Records when each group last had members. Returns those whose newest stored commit is more than `slack_ms` older.
-    pub(in crate::broker) fn note_members(
-        &mut self,
-        slack_ms: i64,
-        last_ms: impl Fn(&[u8]) -> i64,
-    ) -> Vec<Rc<[u8]>> {
-        let mut stale = Vec::new();
-        for (group, offsets) in &mut self.groups {
-            offsets.used_ms = offsets.used_ms.max(last_ms(group));
-            if offsets.used_ms.saturating_sub(offsets.noted_ms) > slack_ms {
-                stale.push(Rc::clone(group));
-            }
-        }
-        stale
+    /// Whether the group was used more than `slack_ms` after its newest stored commit.
+    pub(in crate::broker) fn is_stale(&self, group: &[u8], slack_ms: i64) -> bool {
+        let offsets = self.groups.get(group);
+        offsets.is_some_and(|offsets| offsets.used_ms.saturating_sub(offsets.noted_ms) > slack_ms)
     }
 
     /// The group's newest stored commit in the accepted topics, except in partitions with a pending one.
@@ -519,21 +512,10 @@ impl Committed {
         Some((OffsetKey::new(place), entry.commit.clone()?))
     }
 
-    /// Forgets the groups that nobody used for `retention_ms`, but for those that are known otherwise. `age_ms` gives the age of a time. Returns their names.
-    pub(in crate::broker) fn expire(
-        &mut self,
-        retention_ms: i64,
-        age_ms: impl Fn(i64) -> i64,
-        is_known: impl Fn(&[u8]) -> bool,
-    ) -> Vec<Rc<[u8]>> {
-        let groups = self.groups.iter();
-        let expired = groups
-            .filter(|(group, offsets)| age_ms(offsets.used_ms) >= retention_ms && !is_known(group));
-        let expired: Vec<Rc<[u8]>> = expired.map(|(group, _)| Rc::clone(group)).collect();
-        for group in &expired {
-            self.forget_group(group);
-        }
-        expired
+    /// Whether the next flush writes a commit of the group.
+    pub(in crate::broker) fn has_pending(&self, group: &[u8]) -> bool {
+        self.entries_of(group)
+            .any(|(_, entry)| entry.pending.is_some())
     }
 }
 

@@ -81,15 +81,7 @@ fn forgotten_offsets_are_gone_and_their_keys_are_to_be_written() {
     assert_eq!(keys(&mut committed), [other_key]);
     assert_empty(&committed);
     fill(&mut committed);
-    assert!(
-        committed
-            .expire(100, |used| 250 - used, |group| group == PLACE.group)
-            .is_empty()
-    );
-    assert_eq!(
-        *committed.expire(100, |used| 250 - used, |_| false),
-        [PLACE.group.into()]
-    );
+    committed.forget_group(PLACE.group);
     committed.set(PLACE, noted(6), 300);
     assert!(keys(&mut committed).is_empty(), "it is committed anew");
 }
@@ -98,8 +90,10 @@ fn forgotten_offsets_are_gone_and_their_keys_are_to_be_written() {
 fn the_disk_is_told_of_members_where_it_is_far_behind() {
     let mut committed = Committed::default();
     committed.set(PLACE, noted(5), 100);
-    assert!(committed.note_members(50, |_| 150).is_empty());
-    assert_eq!(committed.note_members(50, |_| 151).len(), 1);
+    for (used_ms, is_stale) in [(150, false), (151, true)] {
+        committed.note_use(PLACE.group, used_ms);
+        assert_eq!(committed.is_stale(PLACE.group, 50), is_stale);
+    }
     let (.., newest) = committed.newest(PLACE.group, |_| true).unwrap();
     assert_eq!(newest, noted(5));
     committed.commit(PLACE, newest).unwrap();
@@ -109,7 +103,8 @@ fn the_disk_is_told_of_members_where_it_is_far_behind() {
         "a pending commit must not be overwritten"
     );
     assert_eq!(flush(&mut committed, true, 160), 1);
-    assert!(committed.note_members(50, |_| 200).is_empty());
+    committed.note_use(PLACE.group, 200);
+    assert!(!committed.is_stale(PLACE.group, 50));
 }
 
 #[test]

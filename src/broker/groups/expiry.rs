@@ -1,0 +1,92 @@
+//! The state that the expiry of groups reads and changes. `coordinator/expiry.rs` drives it.
+
+use std::time::Duration;
+
+use super::Groups;
+use crate::work;
+
+/// The pause between two passes. The first comes this long after startup, when consumers are back.
+const INTERVAL: Duration = Duration::from_mins(1);
+
+/// A pass over all groups, which may take many turns.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct ExpiryPass {
+    due: Duration,
+    /// The id at which the pass continues.
+    pub(in crate::broker) next_group: Vec<u8>,
+}
+
+impl ExpiryPass {
+    pub(super) fn after(mono: Duration) -> Self {
+        Self {
+            due: mono.saturating_add(INTERVAL),
+            next_group: Vec::new(),
+        }
+    }
+}
+
+impl Groups {
+    /// When the next slice of a pass is due.
+    pub(in crate::broker) fn expiry_due(&self) -> Option<Duration> {
+        (!self.is_empty() || !self.classic.is_empty() || !self.heartbeat.is_empty())
+            .then_some(self.expiry.due)
+    }
+
+    pub(in crate::broker) fn end_expiry_pass(&mut self, mono: Duration) {
+        self.expiry = ExpiryPass::after(mono);
+        self.subscriptions.shrink_to_fit();
+    }
+
+    /// Returns when the group last had members or commits, and notes that with its offsets.
+    /// `None` if it has neither members, offsets nor subscriptions.
+    pub(in crate::broker) fn note_last_use(&mut self, group: &[u8]) -> Option<i64> {
+        let member_ms = match self.live_kind(group) {
+            Some(_) => Some(self.wall_ms),
+            None => self.by_name.get(group).map(|found| found.used_ms),
+        };
+        if let Some(member_ms) = member_ms {
+            self.committed.note_use(group, member_ms);
+        }
+        member_ms.max(self.committed.used_ms(group))
+    }
+
+    /// Whether the group must stay, however long ago it was last used.
+    pub(in crate::broker) fn is_needed(&self, group: &[u8]) -> bool {
+        self.live_kind(group).is_some()
+            || self.committed.has_pending(group)
+            || self.configs.replayed_queue(group).is_some()
+    }
+
+    /// Whether the group has or had Kafka clients as members.
+    pub(in crate::broker) fn is_kafka_group(&self, group: &[u8]) -> bool {
+        str::from_utf8(group)
+            .is_ok_and(|id| self.heartbeat.contains(id) || self.classic.view(id).is_some())
+    }
+
+    pub(in crate::broker) fn delete_expired(&mut self, group: &[u8]) {
+        self.drop_subscriptions(group);
+        self.committed.forget_group(group);
+        self.drop_empty_metadata(group);
+    }
+
+    /// Frees the partitions of a group of CONSUME without members, unless a later one needs them.
+    pub(in crate::broker) fn free_idle_partitions(&mut self, group: &[u8]) {
+        if self.has_consumers(group) {
+            return;
+        }
+        for id in self.subscription_ids(group).collect::<Vec<_>>() {
+            let Some(subscription) = self.subscriptions.get_mut(id.0) else {
+                continue;
+            };
+            work::charge((1 + subscription.parts.len()) * work::ITEM);
+            let mut parts = subscription.parts.iter().zip(0_u32..);
+            let is_needed = parts.any(|(part, number)| {
+                let is_committed = || self.committed.get(subscription.place(number)).is_some();
+                part.is_underway || part.is_owed && !is_committed()
+            });
+            if !is_needed {
+                self.part_count -= std::mem::take(&mut subscription.parts).len();
+            }
+        }
+    }
+}
