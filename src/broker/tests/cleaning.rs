@@ -477,3 +477,48 @@ fn no_failure_of_a_start_makes_a_compacted_gap_a_loss() {
         }
     }
 }
+
+/// A broker in the first round of many partitions of `a` that are due.
+fn with_due_partitions(partitions: u32) -> Rig {
+    let mut rig = rig(&[("segment.bytes", "14")]);
+    rig.create("a", partitions, &[]);
+    for partition in 0..partitions {
+        fill(&mut rig, &format!("a/{partition}"), 3, 1);
+    }
+    rig.pass(BACKOFF);
+    assert!((0..1000).any(|_| {
+        rig.broker.tick(&rig.clock);
+        rig.broker.store.cleaner.is_running()
+    }));
+    rig
+}
+
+#[test]
+fn a_round_takes_no_more_slices_among_many_due_partitions_than_among_few() {
+    let [few, many] = [10, 140].map(|partitions| {
+        let mut rig = with_due_partitions(partitions);
+        (0..1000).position(|_| {
+            rig.broker.store.cleaning_slice(&rig.clock);
+            rig.broker.store.stats.cleaner_runs == 5
+        })
+    });
+    assert!(few.is_some());
+    assert_eq!(few, many);
+}
+
+#[test]
+fn a_ranked_partition_is_not_compacted_once_it_is_no_longer_due() {
+    for setting in [
+        ("cleanup.policy", "delete"),
+        ("min.cleanable.dirty.ratio", "1"),
+    ] {
+        let mut rig = with_due_partitions(3);
+        assert!((0..1000).any(|_| {
+            rig.broker.tick(&rig.clock);
+            !rig.broker.store.cleaner.is_running()
+        }));
+        assert!(matches!(rig.alter("a", &[setting]), Response::Done));
+        rig.later(BACKOFF);
+        assert_eq!(rig.stat("cleaner_runs_total"), 1);
+    }
+}

@@ -1,5 +1,7 @@
 //! Compaction: one round at a time, of the dirtiest partition that is due, a bounded slice a turn.
 //!
+//! One look at all partitions ranks those that are due, and serves for many rounds.
+//!
 //! What cannot be cleaned (damage, an error of the disk) is quarantined until a restart or an ALTER of its topic: it must not keep
 //! the others from being cleaned. A full disk is no such error: what finds no room is tried again after a rest, behind all others.
 
@@ -10,12 +12,12 @@ use crate::api::{Now, PartitionKey};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
+use crate::ordered::SharedSort;
 use crate::storage::cleanup::compaction::{CleanProgress, Cleaning, Replaced};
 use crate::storage::{Error, Log};
 
 use super::{BUSY_TIME, DISK_POLL};
 use crate::broker::configs::Config;
-use crate::broker::partition::Partition;
 use crate::broker::registry::TopicId;
 
 /// Bytes that a slice reads.
@@ -27,6 +29,10 @@ const CHOOSE_TIME: Duration = Duration::from_millis(1);
 /// ... and after so many partitions.
 const CHOOSE_LOOKS: usize = 64;
 
+/// A ranking is used for this long per partition that it looked at. That is hundreds of times what
+/// it cost, and a partition that has become the dirtiest still need not wait for all others.
+const RANKING_LIFETIME: Duration = Duration::from_millis(10);
+
 /// The shortest rest, so that a backoff of 0 does not keep the loop awake.
 const REST_MIN: Duration = Duration::from_millis(10);
 
@@ -34,6 +40,9 @@ const REST_MIN: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(in crate::broker) struct Cleaner<F: Fs> {
     state: State<F>,
+    /// The partitions that were found to be due. Once all were looked at, the best is the last.
+    ranking: Vec<Candidate>,
+    ranking_expires: Duration,
     /// Partitions that are not cleaned until a restart.
     quarantined: BTreeSet<PartitionKey>,
     /// Partitions whose last round found no room on the disk.
@@ -44,11 +53,10 @@ pub(in crate::broker) struct Cleaner<F: Fs> {
 enum State<F: Fs> {
     /// Nothing is due; when to look again. `None`: no topic is compacted.
     Resting(Option<Duration>),
-    /// Looking for the dirtiest partition.
-    Choosing {
-        left: Vec<PartitionKey>,
-        best: Option<Candidate>,
-    },
+    /// Looking for the partitions that are due, among `total`.
+    Choosing { left: Vec<PartitionKey>, total: u32 },
+    /// Between two rounds of one ranking.
+    Ranked,
     /// A round, and when its next slice is due.
     Running(PartitionKey, Box<Cleaning<F>>, Duration),
 }
@@ -64,6 +72,8 @@ impl<F: Fs> Cleaner<F> {
     pub(in crate::broker) fn new() -> Self {
         Self {
             state: State::Resting(None),
+            ranking: Vec::new(),
+            ranking_expires: Duration::ZERO,
             quarantined: BTreeSet::new(),
             starved: BTreeSet::new(),
         }
@@ -73,7 +83,7 @@ impl<F: Fs> Cleaner<F> {
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
         match &self.state {
             State::Resting(due) => *due,
-            State::Choosing { .. } => Some(Duration::ZERO),
+            State::Choosing { .. } | State::Ranked => Some(Duration::ZERO),
             State::Running(_, _, due) => Some(*due),
         }
     }
@@ -120,6 +130,12 @@ impl<F: Fs> Store<F> {
             State::Resting(due) if due.is_none_or(|due| due > started.mono) => {}
             State::Resting(_) => self.begin_choosing(started),
             State::Choosing { .. } => self.choose(clock),
+            State::Ranked => {
+                self.context
+                    .backed_up_ms
+                    .set(self.running_backup_ms(started));
+                self.begin_round(started);
+            }
             State::Running(_, _, due) if *due > started.mono => {}
             &State::Running(key, ..) => {
                 let rest_min = self.clean(key, started);
@@ -133,11 +149,13 @@ impl<F: Fs> Store<F> {
             let in_force = self.in_force(Some(&topic.overrides));
             in_force.log_config().compacts_now()
         });
+        self.cleaner.ranking.clear();
         self.cleaner.state = if left.is_empty() {
             State::Resting(None)
         } else {
             self.context.backed_up_ms.set(self.running_backup_ms(now));
-            State::Choosing { left, best: None }
+            let total = left.len().try_into().unwrap_or(u32::MAX);
+            State::Choosing { left, total }
         };
     }
 
@@ -151,43 +169,67 @@ impl<F: Fs> Store<F> {
     fn choose(&mut self, clock: &dyn Clock) {
         let started = clock.now();
         for _ in 0..CHOOSE_LOOKS {
-            let State::Choosing { left, best } = &mut self.cleaner.state else {
+            let State::Choosing { left, total } = &mut self.cleaner.state else {
                 return;
             };
             let Some(key) = left.pop() else {
-                let best = *best;
-                return self.begin_round(best, started);
+                self.cleaner.ranking_expires = started.mono + RANKING_LIFETIME * *total;
+                self.cleaner.ranking.reverse();
+                // The bits of a positive float are in the order of its value.
+                self.cleaner
+                    .ranking
+                    .order_by_key(|it| (it.rank.0, it.rank.1.to_bits()));
+                return self.begin_round(started);
             };
-            if self.cleaner.quarantined.contains(&key) {
-                continue;
-            }
-            let Some(partition) = self.partitions.get_mut(key) else {
-                continue;
-            };
-            match partition.log.dirtiness(started.wall_ms) {
-                Ok(Some(found)) if found.is_due => {
-                    let rank = (!self.cleaner.starved.contains(&key), found.ratio);
-                    if best.is_none_or(|best| rank > best.rank) {
-                        *best = Some(Candidate { rank, key });
-                    }
-                }
-                // Whatever it had no room for, it is not wanted any more.
-                Ok(_) => drop(self.cleaner.starved.remove(&key)),
-                Err(error) => self.note_uncleanable(key, &error),
-            }
+            let candidate = self.candidate(key, started);
+            self.cleaner.ranking.extend(candidate);
             if clock.now().mono.saturating_sub(started.mono) >= CHOOSE_TIME {
                 return;
             }
         }
     }
 
-    fn begin_round(&mut self, best: Option<Candidate>, now: Now) {
+    /// `None` unless the partition is due.
+    fn candidate(&mut self, key: PartitionKey, now: Now) -> Option<Candidate> {
+        if self.cleaner.quarantined.contains(&key) {
+            return None;
+        }
+        match self.partitions.get_mut(key)?.log.dirtiness(now.wall_ms) {
+            Ok(Some(found)) if found.is_due => {
+                let rank = (!self.cleaner.starved.contains(&key), found.ratio);
+                return Some(Candidate { rank, key });
+            }
+            // Whatever it had no room for, it is not wanted any more.
+            Ok(_) => drop(self.cleaner.starved.remove(&key)),
+            Err(error) => self.note_uncleanable(key, &error),
+        }
+        None
+    }
+
+    /// After a round: continues with the ranking, or makes a new one.
+    fn plan_next_round(&mut self, now: Now) {
+        if self.cleaner.ranking.is_empty() || self.cleaner.ranking_expires <= now.mono {
+            self.begin_choosing(now);
+        } else {
+            self.cleaner.state = State::Ranked;
+        }
+    }
+
+    fn begin_round(&mut self, now: Now) {
         let map_bytes = self.in_force(None).value(Config::CleanerDedupeBufferSize);
-        let found = best.and_then(|best| Some((best.key, self.partitions.get_mut(best.key)?)));
-        let Some((key, Partition { log, .. })) = found else {
+        let Some(Candidate { key, .. }) = self.cleaner.ranking.pop() else {
             return self.rest(now.mono);
         };
-        match log.start_cleaning(map_bytes.unsigned_abs(), now.wall_ms) {
+        // Its topic may have been altered or deleted since it was ranked.
+        let is_due = self.candidate(key, now).is_some();
+        let Some(partition) = self.partitions.get_mut(key).filter(|_| is_due) else {
+            self.cleaner.state = State::Ranked;
+            return;
+        };
+        match partition
+            .log
+            .start_cleaning(map_bytes.unsigned_abs(), now.wall_ms)
+        {
             Ok(Some(cleaning)) => {
                 self.stats.cleaner_runs += 1;
                 self.cleaner.state = State::Running(key, Box::new(cleaning), Duration::ZERO);
@@ -234,7 +276,7 @@ impl<F: Fs> Store<F> {
                 stats.cleaner_bytes_after += done.bytes_after;
                 self.cleaner.starved.remove(&key);
                 if done.records_before > 0 {
-                    self.begin_choosing(now);
+                    self.plan_next_round(now);
                 } else {
                     // Nothing was there to be done: not again at once.
                     self.rest(now.mono);
