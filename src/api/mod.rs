@@ -14,9 +14,9 @@ mod figures;
 #[cfg(feature = "broker")]
 mod group_kinds;
 mod groups;
+pub(crate) mod limits;
 mod listings;
 pub(crate) mod messages;
-#[cfg(feature = "broker")]
 pub(crate) mod outcome;
 #[cfg(feature = "broker")]
 pub(crate) mod replay;

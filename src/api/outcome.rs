@@ -118,10 +118,29 @@ pub(crate) struct Exchange {
     pub(crate) request: Summary,
     pub(crate) response: Summary,
     pub(crate) denials: Vec<String>,
+    pub(crate) limit: Option<ReachedLimit>,
     pub(crate) started: Option<Duration>,
     /// If an earlier request writes its responses, their positions in that output.
     pub(crate) responses: Range<u64>,
     pub(crate) fault: Option<InjectedFault>,
+}
+
+/// The limit of the broker's state for which a request was refused.
+#[derive(Debug)]
+pub(crate) struct ReachedLimit {
+    pub(crate) reason: String,
+    pub(crate) fix: &'static str,
+}
+
+impl ReachedLimit {
+    /// Whether this error of the response is due to the limit.
+    pub(crate) fn explains(&self, failure: &Failure) -> bool {
+        if failure.message.is_empty() {
+            ["INVALID_REQUEST", "GROUP_MAX_SIZE_REACHED", "BAD_ARGUMENT"].contains(&&*failure.error)
+        } else {
+            failure.message.contains(self.fix)
+        }
+    }
 }
 
 /// The hit of a fault rule.
@@ -138,6 +157,7 @@ pub(crate) struct Notes {
     pub(crate) response: Summary,
     /// Why logins or permissions were denied, with advice that only operators may see.
     pub(crate) denials: Vec<String>,
+    pub(crate) limit: Option<ReachedLimit>,
     pub(crate) fault: Option<InjectedFault>,
 }
 

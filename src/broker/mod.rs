@@ -31,6 +31,7 @@ mod history;
 mod invariants;
 mod last_backup;
 mod leader_epochs;
+mod limits;
 mod partition;
 mod partitioner;
 mod read;

@@ -16,6 +16,7 @@ pub(super) struct Stats {
     pub(super) started: Now,
     /// Connections now, as the loop told.
     pub(super) connections: u64,
+    pub(super) max_connections: usize,
     /// The used part of `--max-memory-bytes`, and the connections that wait for more.
     memory_bytes: usize,
     memory_waiters: usize,
@@ -24,6 +25,9 @@ pub(super) struct Stats {
     certificate_lifetime_ms: u64,
     /// Ids that different schemas claim, as of the registry's last request.
     pub(super) schema_id_conflicts: usize,
+    /// The registry's size at that time.
+    pub(super) schema_entries: usize,
+    pub(super) schema_bytes: usize,
     /// The registry's warning about records that can be read in two ways.
     pub(super) schema_warning: Option<String>,
     /// Names the subjects whose Protobuf message indexes depend on the client.

@@ -33,6 +33,7 @@ impl<F: Fs> Broker<F> {
             ("disk_space", self.store.disk_space_warning()),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("faults", self.faults.warning(now.mono)),
+            ("limits", self.limits_warning()),
             ("listener_stricter", self.security.listener_warning.clone()),
             ("records_cut", self.store.context.cut_records_warning()),
             ("backup", self.store.backup_warning(now)),

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::api::limits::{SCHEMA_BYTES, SCHEMA_ENTRIES};
 use crate::api::{RequestError, escaped, quoted};
 use crate::auth::Operation;
 use crate::broker::{Caller, SchemaRecord};
@@ -20,10 +21,6 @@ use super::tasks::{Outcome, Printed, QUEUE_MAX, Source, Tasks, Ticket, Work};
 use super::topic::Replica;
 
 const SUBJECT_BYTES_MAX: usize = 1024;
-
-/// Versions and settings together, and the bytes of all versions. They bound the memory; records of others are applied regardless.
-const ENTRIES_MAX: usize = 100_000;
-const STATE_BYTES_MAX: usize = 128 << 20;
 
 /// Confluent's error codes. The first three digits are the status. Programs also match its messages for 404xx, so those are copied exactly.
 #[derive(Debug, Clone, Copy)]
@@ -286,15 +283,20 @@ impl<'a, F: Fs> Call<'a, F> {
         }
     }
 
-    /// Precedes a new version or setting.
+    /// Precedes a new version or setting. Records of other registries are applied regardless.
     pub(super) fn check_room(&self, bytes: usize) -> Result<(), Stop> {
-        if self.state.entries() < ENTRIES_MAX && self.state.bytes + bytes <= STATE_BYTES_MAX {
+        let limit = if self.state.entries() >= SCHEMA_ENTRIES.max {
+            SCHEMA_ENTRIES
+        } else if self.state.bytes + bytes > SCHEMA_BYTES.max {
+            SCHEMA_BYTES
+        } else {
             return Ok(());
-        }
+        };
+        limit.note_refusal();
         Err(refusal!(
             TooLarge,
-            "the registry is full: the limit for versions and settings is {ENTRIES_MAX}, and {} MiB; delete some permanently",
-            STATE_BYTES_MAX >> 20
+            "the registry is full: its limit is {limit}; {}",
+            limit.remedy
         ))
     }
 

@@ -135,6 +135,7 @@ impl Replica {
             if self.next_offset >= offsets.end {
                 self.is_loaded = true;
                 caller.set_schema_conflicts(self.state.conflicts.len());
+                caller.set_schema_usage(self.state.entries(), self.state.bytes);
                 if self.warned_offset.replace(self.next_offset) != Some(self.next_offset) {
                     caller.set_schema_warnings(
                         self.state.encoding_warning(),

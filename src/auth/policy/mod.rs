@@ -8,7 +8,8 @@ use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use crate::api::{Code, RequestError, ResourceType, counted, invalid_request, quoted};
+use crate::api::limits::SECURITY_ENTRIES;
+use crate::api::{Code, ErrorCode, RequestError, ResourceType, counted, invalid_request, quoted};
 
 use super::acl::{ANONYMOUS, Acl, Acls, Peer, Permission, WILDCARD};
 use super::credential::{Credential, ITERATIONS, Mechanism};
@@ -17,9 +18,6 @@ use super::rights::{CLUSTER_NAME, HIDDEN_TOPIC, Named, Operation, Resource};
 use super::settings::{AccessSettings, KafkaRights};
 use sources::{History, ScriptPassword};
 use users::User;
-
-/// Users, ACLs and quotas together. Every change rewrites all of them.
-const ENTRIES_MAX: usize = 20_000;
 
 /// The longest name, host or salt.
 pub(super) const FIELD_BYTES_MAX: usize = 1024;
@@ -190,6 +188,11 @@ impl Policy {
 
     pub(crate) fn acls(&self) -> &[Acl] {
         self.acls.all()
+    }
+
+    /// The number of users, ACLs and quotas.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.users.len() + self.acls().len() + self.quotas.len()
     }
 
     pub(crate) fn quotas(&self) -> &Quotas {
@@ -455,10 +458,10 @@ impl Policy {
             Change::SetQuota(key, rate) => *rate > 0 && !self.quotas.contains_key(key),
             _ => false,
         };
-        if adds && self.users.len() + self.acls.edit().len() + self.quotas.len() >= ENTRIES_MAX {
-            return Err(invalid_request(format!(
-                "the limit for users, ACLs and quotas together is {ENTRIES_MAX}; remove some, or use prefixes"
-            )));
+        if adds
+            && self.users.len() + self.acls.edit().len() + self.quotas.len() >= SECURITY_ENTRIES.max
+        {
+            return Err(SECURITY_ENTRIES.refuse(ErrorCode::BadArgument));
         }
         Ok(())
     }

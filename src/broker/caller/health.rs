@@ -1,6 +1,7 @@
 //! The broker's health and warnings.
 
 use super::Caller;
+use crate::api::limits::LimitUsage;
 use crate::api::{RequestError, ResourceType};
 use crate::auth::Operation::Describe;
 use crate::auth::Resource::Cluster;
@@ -35,6 +36,10 @@ impl<F: Fs> Caller<'_, F> {
             );
         }
         Ok(warnings)
+    }
+
+    pub(crate) fn limit_usage(&self) -> Result<Vec<LimitUsage>, RequestError> {
+        Ok(self.view(Describe, Cluster)?.limit_usage())
     }
 
     /// The kind and message of each warning whose condition holds.

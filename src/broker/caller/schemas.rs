@@ -154,6 +154,11 @@ impl<F: Fs> Caller<'_, F> {
         self.own_state().store.stats.schema_id_conflicts = ids;
     }
 
+    pub(crate) fn set_schema_usage(&mut self, entries: usize, bytes: usize) {
+        let stats = &mut self.own_state().store.stats;
+        (stats.schema_entries, stats.schema_bytes) = (entries, bytes);
+    }
+
     pub(crate) fn set_schema_warnings(
         &mut self,
         encoding: Option<String>,

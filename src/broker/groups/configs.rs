@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::api::ApiError;
+use crate::api::limits::{GROUP_CONFIGS, LimitUsage};
 use crate::api::share::{DEAD_LETTER_TOPIC, REPLAY_GROUP_SUFFIX};
+use crate::api::{ApiError, ErrorCode};
 use crate::auth::Peer;
 use crate::broker::configs::keys::{self, GroupKey};
 use crate::broker::configs::{
@@ -14,9 +15,6 @@ use crate::record::Isolation;
 
 /// The tag of their records.
 pub(in crate::broker) const TAG: &str = "config";
-
-/// Groups with configs of their own, at most. Names and values are short, so this bounds their memory.
-const GROUPS_MAX: usize = 10_000;
 
 /// Stored beside the configs, but none itself: `<user>@<host>` who set the dead-letter topic of a protected broker. If a client certificate
 /// logged the user in, a line feed and its subject follow.
@@ -57,6 +55,10 @@ pub(in crate::broker) struct GroupConfigs {
 }
 
 impl GroupConfigs {
+    pub(super) fn limit_usage(&self) -> [LimitUsage; 1] {
+        [(GROUP_CONFIGS, self.overrides.len())]
+    }
+
     fn of(&self, group: &str) -> &GroupOverrides {
         static NONE: GroupOverrides = GroupOverrides::new();
         self.overrides.get(group).unwrap_or(&NONE)
@@ -134,10 +136,8 @@ impl GroupConfigs {
         changes: &[(&str, &str)],
     ) -> Result<GroupOverrides, ApiError> {
         let mut overrides = self.of(group).clone();
-        if overrides.is_empty() && self.overrides.len() >= GROUPS_MAX {
-            return Err(refuse(format!(
-                "{GROUPS_MAX} groups have configs already; delete those of unused groups"
-            )));
+        if overrides.is_empty() && self.overrides.len() >= GROUP_CONFIGS.max {
+            return Err(GROUP_CONFIGS.refuse(ErrorCode::InvalidConfig).into());
         }
         for &(name, value) in changes {
             set_group_config(&mut overrides, name, value)?;

@@ -63,11 +63,3 @@ pub(super) fn rebalancing(group: &[u8], members: usize, reason: &str) {
         );
     }
 }
-
-pub(super) fn out_of_memory(group: &[u8]) {
-    log::warn!(
-        "group={} cannot grow: group members and assignments are limited to {} MiB; stop unused consumers or delete unused groups",
-        quoted(group),
-        super::MEMBERSHIP_BYTES_MAX >> 20
-    );
-}

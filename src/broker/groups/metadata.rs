@@ -13,6 +13,9 @@ use crate::api::word::{escape, unescape};
 /// The largest record that fits a segment of the topic.
 const RECORD_BYTES_MAX: usize = 1_000_000;
 
+/// The memory for changes that could not be written.
+const BACKLOG_BYTES_MAX: usize = 128 << 20;
+
 /// What a metadata record is about.
 #[derive(Debug)]
 pub(in crate::broker) struct Key {
@@ -107,7 +110,7 @@ impl Backlog {
 
     /// Whether it exceeds its memory. Dropping it costs a rebalance after a restart.
     pub(in crate::broker) fn is_too_large(&self) -> bool {
-        self.bytes > super::MEMBERSHIP_BYTES_MAX
+        self.bytes > BACKLOG_BYTES_MAX
     }
 
     pub(in crate::broker) fn clear(&mut self) {

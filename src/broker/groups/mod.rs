@@ -29,7 +29,10 @@ use std::time::Duration;
 
 use slab::Slab;
 
-use crate::api::{CommitAnswer, ConnectionId, RequestError, counted, invalid_request, quoted};
+use crate::api::limits::{CONSUME_GROUP_TOPICS, CONSUME_PARTITIONS, LimitUsage};
+use crate::api::{
+    CommitAnswer, ConnectionId, ErrorCode, RequestError, counted, invalid_request, quoted,
+};
 use committed::Committed;
 use committed::offset_record::{OffsetKey, Place};
 use line::rebalance::Underway;
@@ -41,14 +44,8 @@ pub use line::rebalance::ConsumeId;
 /// The longest name of a group, bytes.
 pub(super) const NAME_BYTES_MAX: usize = 249;
 
-/// Memory for the members, subscriptions and assignments of all groups of one Kafka protocol.
-const MEMBERSHIP_BYTES_MAX: usize = 128 * 1024 * 1024;
-
 /// How long a Kafka group without members and offsets is kept.
 pub(super) const EMPTY_GROUP_RETENTION: Duration = Duration::from_mins(10);
-
-/// Pairs of a group and a topic that its members consume, at most: each costs memory for as long as the group is remembered.
-const SUBSCRIPTIONS_MAX: usize = 100_000;
 
 /// What an ACK or COMMIT waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -197,6 +194,19 @@ impl Groups {
         self.by_name.is_empty() && self.committed.len() == 0
     }
 
+    pub(super) fn limit_usage(&self) -> Vec<LimitUsage> {
+        let mut all = vec![
+            (CONSUME_GROUP_TOPICS, self.subscriptions.len()),
+            (CONSUME_PARTITIONS, self.part_count),
+        ];
+        all.extend(self.committed.limit_usage());
+        all.extend(self.classic.limit_usage());
+        all.extend(self.heartbeat.limit_usage());
+        all.extend(self.shares.limit_usage());
+        all.extend(self.configs.limit_usage());
+        all
+    }
+
     /// Tells the wall clock.
     pub(super) fn set_time(&mut self, wall_ms: i64) {
         self.wall_ms = wall_ms;
@@ -239,14 +249,11 @@ impl Groups {
         if let Some(id) = self.find(group, topic) {
             return Ok(id);
         }
-        if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
+        if self.subscriptions.len() >= CONSUME_GROUP_TOPICS.max {
             self.drop_unused();
         }
-        if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
-            return Err(invalid_request(format!(
-                "group {} in topic {topic} would exceed the limit of {SUBSCRIPTIONS_MAX} group-topic pairs",
-                quoted(group)
-            )));
+        if self.subscriptions.len() >= CONSUME_GROUP_TOPICS.max {
+            return Err(CONSUME_GROUP_TOPICS.refuse(ErrorCode::BadArgument));
         }
         let known = self.by_name.get_key_value(group);
         let name = known.map_or_else(|| group.into(), |(name, _)| Rc::clone(name));

@@ -1,7 +1,7 @@
 //! The limit that the lists of throttled replicas of all topics share.
 
 use super::*;
-use crate::broker::topics::TEXT_BYTES_MAX;
+use crate::api::limits::REPLICA_LIST_BYTES;
 
 const LEADER: &str = "leader.replication.throttled.replicas";
 const FOLLOWER: &str = "follower.replication.throttled.replicas";
@@ -17,7 +17,7 @@ fn nearly_full() -> Rig {
     let mut rig = Rig::new(FsyncPolicy::Never);
     let list = list(LIST_BYTES);
     rig.create("t0", 1, &[(LEADER, &list)]);
-    for number in 1..TEXT_BYTES_MAX / LIST_BYTES / 2 {
+    for number in 1..REPLICA_LIST_BYTES.max / LIST_BYTES / 2 {
         rig.create(
             &format!("t{number}"),
             1,
@@ -46,9 +46,7 @@ fn lists_are_accepted_up_to_the_total_limit_and_removed_ones_make_room() {
     let error = rig.error(&create("new", Some(1), &[(LEADER, "*")]));
     assert_eq!(error.code, ErrorCode::InvalidConfig);
     assert!(
-        error
-            .message
-            .contains("1 byte, but all topics share 16 MiB"),
+        error.message.contains("16 MiB for lists of throttled"),
         "{error}"
     );
     rig.create("new", 1, &[]);

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::api::limits::{PARTITIONS, TOPICS};
 use crate::api::{
     ConnectionId, ErrorCode, Now, PartitionKey, Payload, Request, RequestError, Target, counted,
     invalid_request,
@@ -121,18 +122,20 @@ impl<F: Fs> Store<F> {
         }
         let max_topics = self.settings.max_topics;
         if had == 0 && self.topics.len() >= usize::try_from(max_topics).unwrap_or(usize::MAX) {
-            return Err(invalid_request(format!(
-                "{name} would exceed --max-topics={max_topics}; delete a topic or raise the limit"
-            )));
+            let reason = format!("{name} would exceed --max-topics={max_topics}");
+            let limit = TOPICS.with_max(max_topics as usize);
+            return Err(limit.refuse_because(ErrorCode::BadArgument, &reason));
         }
         let more = partitions.saturating_sub(had);
         let max_partitions = self.settings.max_partitions;
         let being_made: u32 = self.making.iter().map(Making::more).sum();
         let left = max_partitions.saturating_sub(self.partitions.len() + being_made);
         if more > left {
-            return Err(invalid_request(format!(
+            let reason = format!(
                 "{name} with partitions={partitions} would exceed the limit: --max-partitions is {max_partitions}, {left} are left"
-            )));
+            );
+            let limit = PARTITIONS.with_max(max_partitions as usize);
+            return Err(limit.refuse_because(ErrorCode::BadArgument, &reason));
         }
         Ok(())
     }

@@ -5,10 +5,10 @@ pub(super) mod lifecycle;
 pub(super) mod making;
 pub(super) mod preview;
 
+use crate::api::limits::REPLICA_LIST_BYTES;
 use crate::api::{
     ConfigSource, ErrorCode, GroupProgress, Now, PartitionFigures, PartitionHealth, PartitionKey,
     Payload, ProducerDescription, RequestError, Response, Target, TopicInfo, TopicSummary, Traffic,
-    counted,
 };
 use crate::broker::configs::Overrides;
 use crate::broker::errors;
@@ -21,9 +21,6 @@ use crate::ordered::SharedSort;
 use crate::storage::Log;
 use crate::storage::data_dir::{FORMAT_3, TopicUuid, random_id};
 use making::Making;
-
-/// The lists of throttled replicas of all topics together, in bytes. Those of a reassignment of 20,000 partitions take about 2 MiB.
-pub(super) const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 impl<F: Fs> Store<F> {
     /// A refused append must create no topic.
@@ -55,20 +52,13 @@ impl<F: Fs> Store<F> {
             return Ok(());
         }
         let pending: usize = self.making.iter().map(Making::text_bytes).sum();
-        let left = TEXT_BYTES_MAX.saturating_sub(self.topics.text_bytes() + pending);
+        let left = REPLICA_LIST_BYTES
+            .max
+            .saturating_sub(self.topics.text_bytes() + pending);
         if more <= left {
             return Ok(());
         }
-        Err(RequestError::new(
-            ErrorCode::InvalidConfig,
-            format!(
-                "the lists of throttled replicas would grow by {}, but all topics share {} MiB for them, with {} left; \
-                 omit them, since they have no effect, or delete leader.replication.throttled.replicas and follower.replication.throttled.replicas from other topics",
-                counted(more, "byte"),
-                TEXT_BYTES_MAX >> 20,
-                counted(left, "byte")
-            ),
-        ))
+        Err(REPLICA_LIST_BYTES.refuse(ErrorCode::InvalidConfig))
     }
 
     /// Raises the directory's format if a topic file with these overrides needs it.

@@ -2,11 +2,10 @@
 
 use super::Transactions;
 use super::transaction::{Size, Transaction};
-use crate::api::{Now, RequestError, TxnError, counted, quoted};
+use crate::api::limits::{LimitUsage, OPEN_TRANSACTION_BYTES, TRANSACTIONAL_ID_BYTES};
+use crate::api::{Code, Now, RequestError, TxnError, counted, quoted};
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 
-/// The limit of each of these: all ids, and all open transactions. Flink uses a new id for each checkpoint and subtask.
-pub(super) const MEMORY_MAX: usize = 256 << 20;
 /// The longest transactional id.
 pub(super) const ID_BYTES_MAX: usize = 512;
 /// The limit of one transaction's [`Size::record`].
@@ -60,6 +59,13 @@ impl Size {
 }
 
 impl Transactions {
+    pub(in crate::broker) fn limit_usage(&self) -> [LimitUsage; 2] {
+        [
+            (TRANSACTIONAL_ID_BYTES, self.id_memory),
+            (OPEN_TRANSACTION_BYTES, self.open_memory),
+        ]
+    }
+
     /// Counts one more part of a transaction.
     pub(super) fn reserve(&mut self, id: &str, part: Size, now: Now) -> Result<(), RequestError> {
         let Some(txn) = self.by_id.get_mut(id) else {
@@ -72,11 +78,8 @@ impl Transactions {
                 "the partitions and offsets of a transaction are limited to {} MiB; commit sooner",
                 RECORD_BYTES_MAX >> 20
             )
-        } else if total > MEMORY_MAX {
-            format!(
-                "open transactions are limited to {} MiB together; commit sooner, or abort abandoned ones",
-                MEMORY_MAX >> 20
-            )
+        } else if total > OPEN_TRANSACTION_BYTES.max {
+            return Err(OPEN_TRANSACTION_BYTES.refuse(Code::Txn(TxnError::Limit)));
         } else {
             (txn.size, self.open_memory) = (size, total);
             return Ok(());
@@ -91,11 +94,10 @@ impl Transactions {
                 "the transactional id has {}; the limit is {ID_BYTES_MAX}",
                 counted(id.len(), "byte")
             )
-        } else if self.id_memory + id_memory(id) > MEMORY_MAX && !self.by_id.contains_key(id) {
-            format!(
-                "transactional ids are limited to {} MiB; reuse ids, or lower transactional.id.expiration.ms",
-                MEMORY_MAX >> 20
-            )
+        } else if self.id_memory + id_memory(id) > TRANSACTIONAL_ID_BYTES.max
+            && !self.by_id.contains_key(id)
+        {
+            return Err(TRANSACTIONAL_ID_BYTES.refuse(Code::Txn(TxnError::Limit)));
         } else {
             return Ok(());
         };

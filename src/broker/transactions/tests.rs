@@ -2,9 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use super::limits::{ENTRY_BYTES, ID_BYTES_MAX, MEMORY_MAX, RECORD_BYTES_MAX};
+use super::limits::{ENTRY_BYTES, ID_BYTES_MAX, RECORD_BYTES_MAX};
 use super::*;
 use crate::api::TxnProducer;
+use crate::api::limits::{OPEN_TRANSACTION_BYTES, TRANSACTIONAL_ID_BYTES};
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::record::ProducerEpoch;
 
@@ -54,13 +55,13 @@ fn an_abort_without_an_open_transaction_sets_the_start_time() {
 #[test]
 fn ids_are_limited_in_memory_and_length_until_they_expire() {
     let (mut all, now) = (with_ids(10), Now::default());
-    all.id_memory += MEMORY_MAX - 11 * id_memory("0");
+    all.id_memory += TRANSACTIONAL_ID_BYTES.max - 11 * id_memory("0");
     assert!(all.check_id("a", now).is_ok());
     assert!(
         all.check_id("ab", now)
             .unwrap_err()
             .message
-            .contains("256 MiB; reuse ids")
+            .contains("256 MiB for transactional ids; reuse ids")
     );
     // Startup loads ids above the limit, and they keep working.
     all.insert(
@@ -78,7 +79,7 @@ fn ids_are_limited_in_memory_and_length_until_they_expire() {
 
 #[test]
 fn bytes_are_limited_for_one_transaction_and_for_all_until_one_ends() {
-    let count = MEMORY_MAX / RECORD_BYTES_MAX - 1;
+    let count = OPEN_TRANSACTION_BYTES.max / RECORD_BYTES_MAX - 1;
     let mut all = with_ids(count + 1);
     let long: Rc<str> = "x".repeat(RECORD_BYTES_MAX - ENTRY_BYTES).into();
     let add = |all: &mut Transactions, id: usize, topic: Rc<str>| {
@@ -109,7 +110,7 @@ fn staged_offsets_are_limited_until_their_transaction_ends() {
     assert!((0..10).all(|partition| stage(&mut all, "0", partition)) && stage(&mut all, "1", 0));
     let loaded = ["0", "1"].map(|id| Size::of(all.get(id).unwrap()).memory);
     assert_eq!(all.open_memory, loaded.iter().sum::<usize>());
-    all.open_memory = MEMORY_MAX;
+    all.open_memory = OPEN_TRANSACTION_BYTES.max;
     assert!(stage(&mut all, "0", 0) && !stage(&mut all, "1", 1));
     abort(&mut all, "0");
     assert!(stage(&mut all, "1", 1));

@@ -146,6 +146,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             cold_retry: Duration::ZERO,
             underway: Underway::default(),
         };
+        server.broker.set_max_connections(limits.max_connections);
         server.buffer.budget = limits.read_budget;
         server.set_max_memory(MAX_MEMORY_BYTES.default);
         server

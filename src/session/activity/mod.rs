@@ -60,6 +60,7 @@ pub(super) fn observe<F: Fs, P: Protocol>(
     }
     exchange.response.extend(notes.response);
     exchange.fault = exchange.fault.or(notes.fault);
+    exchange.limit = exchange.limit.take().or(notes.limit);
     if exchange.denials.is_empty() {
         exchange.denials = notes.denials;
     }

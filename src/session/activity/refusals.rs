@@ -75,6 +75,9 @@ pub(super) fn record<F: Fs>(
             RefusalKind::Plain
         };
         caller.add_refusal(subject, kind, |caller| {
+            if let Some(limit) = exchange.limit.as_ref().filter(|it| it.explains(failure)) {
+                return [limit.reason.clone(), limit.fix.to_owned()];
+            }
             if let Some(topic) = missing {
                 return explain_missing(topic, caller);
             }

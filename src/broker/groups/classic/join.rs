@@ -7,11 +7,12 @@ use std::time::Duration;
 use super::consumer_protocol::for_each_assigned;
 use super::group::Group;
 use super::members::{Member, Parked, join_bytes};
-use super::{Classic, MEMBERS_MAX, SESSION_MIN};
+use super::{Classic, SESSION_MIN};
+use crate::api::limits::{CLASSIC_GROUP_BYTES, CLASSIC_MEMBERS};
 use crate::api::{
     ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
 };
-use crate::broker::groups::{MEMBERSHIP_BYTES_MAX, NAME_BYTES_MAX, events};
+use crate::broker::groups::NAME_BYTES_MAX;
 
 /// Estimated overhead of an assigned partition.
 const ENTRY_BYTES: usize = 64;
@@ -86,7 +87,7 @@ impl Classic {
             let name = join.group.into();
             self.groups.insert(name, Group::new(join.group, "", mono));
         }
-        let is_full = self.members >= MEMBERS_MAX;
+        let is_full = self.members >= CLASSIC_MEMBERS.max;
         let new_id = self.new_id(join.instance.unwrap_or(join.client));
         let Some(group) = self.groups.get_mut(join.group) else {
             return Err(refused(GroupFault::UnknownGroup));
@@ -107,6 +108,7 @@ impl Classic {
             let current = group.replace(&before, &new_id, join, mono);
             (new_id, current)
         } else if is_full {
+            CLASSIC_MEMBERS.note_refusal();
             return Err(refused(GroupFault::Full));
         } else if join.asks_for_id && join.instance.is_none() {
             let until = mono.saturating_add(join.session);
@@ -215,7 +217,7 @@ impl Classic {
                 .get(&group.resolve(join.member, join.instance).ok()?)
         });
         let new = join_bytes(join.client, join.instance, join.protocols.iter().copied());
-        self.check_room(join.group, member.map_or(0, Member::join_bytes), new)
+        self.check_room(member.map_or(0, Member::join_bytes), new)
     }
 
     fn check_sync_room(&self, name: &str, assignments: &[(&str, &[u8])]) -> Result<(), GroupFault> {
@@ -228,16 +230,15 @@ impl Classic {
             });
         }
         self.check_room(
-            name,
             self.groups.get(name).map_or(0, Group::assignment_bytes),
             new,
         )
     }
 
     /// Whether `old` bytes may be replaced with `new` bytes. What does not grow is always accepted.
-    fn check_room(&self, name: &str, old: usize, new: usize) -> Result<(), GroupFault> {
-        if new > old && self.bytes + (new - old) > MEMBERSHIP_BYTES_MAX {
-            events::out_of_memory(name.as_bytes());
+    fn check_room(&self, old: usize, new: usize) -> Result<(), GroupFault> {
+        if new > old && self.bytes + (new - old) > CLASSIC_GROUP_BYTES.max {
+            CLASSIC_GROUP_BYTES.note_refusal();
             return Err(GroupFault::Full);
         }
         Ok(())

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
+use super::Classic;
 use super::consumer_protocol::{
     CONSUMER, Partitions, Subscription, decode_assignment, encode_assignment,
 };
 use super::group::Group;
 use super::members::Member;
-use super::{Classic, MEMBERS_MAX};
+use crate::api::limits::{CLASSIC_GROUP_BYTES, CLASSIC_MEMBERS};
 use crate::api::{ClassicProfile, GroupFault, MemberProfile};
-use crate::broker::groups::MEMBERSHIP_BYTES_MAX;
 
 /// The classic members of a group that changes its protocol.
 #[derive(Debug, Default)]
@@ -120,7 +120,7 @@ impl Classic {
     }
 
     pub(in crate::broker::groups) fn has_room(&self) -> bool {
-        self.bytes < MEMBERSHIP_BYTES_MAX && self.members < MEMBERS_MAX
+        self.bytes < CLASSIC_GROUP_BYTES.max && self.members < CLASSIC_MEMBERS.max
     }
 
     /// Adds a group whose partitions the broker has assigned so far. It rebalances, to elect a leader.

@@ -25,6 +25,7 @@ use std::time::Duration;
 use super::events::Events;
 use super::metadata::Changes;
 use super::names_from;
+use crate::api::limits::{CLASSIC_GROUP_BYTES, CLASSIC_MEMBERS, LimitUsage};
 use crate::api::{
     ConnectionId, GroupDescription, GroupFault, GroupState, MemberAnswer, Membership,
 };
@@ -37,9 +38,6 @@ pub(in crate::broker) use session_timeouts::SessionTimeouts;
 const SESSION_MIN: Duration = Duration::from_secs(6);
 /// Longer ones are refused.
 const SESSION_MAX: Duration = Duration::from_mins(30);
-
-/// Members of all groups together, at most: each costs memory.
-const MEMBERS_MAX: usize = 20_000;
 
 /// All groups of this kind. An empty one keeps its protocol type and generation.
 #[derive(Debug, Default)]
@@ -67,6 +65,13 @@ pub(in crate::broker) struct Classic {
 }
 
 impl Classic {
+    pub(super) fn limit_usage(&self) -> [LimitUsage; 2] {
+        [
+            (CLASSIC_MEMBERS, self.members),
+            (CLASSIC_GROUP_BYTES, self.bytes),
+        ]
+    }
+
     /// No groups yet.
     pub(in crate::broker) fn new(seed: i64) -> Self {
         Self {

@@ -14,21 +14,13 @@ use std::rc::Rc;
 
 use super::names_from;
 use super::topic_index::TopicIndex;
-use crate::api::{RequestError, counted, invalid_request, quoted};
+use crate::api::limits::{GROUP_TOPICS, LimitUsage, OFFSET_METADATA_BYTES, OFFSETS};
+use crate::api::{ErrorCode, RequestError, counted, invalid_request};
 use forgotten::Forgotten;
 use offset_record::{Commit, OffsetKey, Place};
 
-/// Committed offsets of all groups together, at most: they are in memory.
-const COMMITS_MAX: usize = 1_000_000;
-
-/// Pairs of a group and a topic with committed offsets, at most: each costs about a kilobyte.
-const PAIRS_MAX: usize = 100_000;
-
 /// The longest note beside an offset, bytes.
 pub(in crate::broker) const METADATA_BYTES_MAX: usize = 4096;
-
-/// The notes of all offsets in force, bytes at most.
-const METADATA_TOTAL_MAX: usize = 256 * 1024 * 1024;
 
 /// A commit that the next flush writes.
 #[derive(Debug)]
@@ -73,6 +65,14 @@ pub(in crate::broker) struct Committed {
 }
 
 impl Committed {
+    pub(super) fn limit_usage(&self) -> [LimitUsage; 3] {
+        [
+            (OFFSETS, self.entries),
+            (GROUP_TOPICS, self.pairs),
+            (OFFSET_METADATA_BYTES, self.metadata_bytes),
+        ]
+    }
+
     /// The offset in force.
     pub(in crate::broker) fn get(&self, place: Place<'_>) -> Option<&Commit> {
         self.entry(place)?.commit.as_ref()
@@ -180,12 +180,10 @@ impl Committed {
                 counted(metadata, "byte")
             )));
         }
-        if self.metadata_bytes + metadata > METADATA_TOTAL_MAX
+        if self.metadata_bytes + metadata > OFFSET_METADATA_BYTES.max
             && metadata > self.get(place).map_or(0, Commit::metadata_bytes)
         {
-            return Err(invalid_request(format!(
-                "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
-            )));
+            return Err(OFFSET_METADATA_BYTES.refuse(ErrorCode::BadArgument));
         }
         self.check_room(place)
     }
@@ -320,18 +318,12 @@ impl Committed {
     fn check_room(&self, place: Place<'_>) -> Result<(), RequestError> {
         let offsets = self.groups.get(place.group);
         let partitions = offsets.and_then(|offsets| offsets.topics.get(place.topic));
-        if partitions.is_none() && self.pairs >= PAIRS_MAX {
-            return Err(invalid_request(format!(
-                "group {} in topic {} would exceed the limit of {PAIRS_MAX} group-topic pairs; delete unused groups",
-                quoted(place.group),
-                place.topic
-            )));
+        if partitions.is_none() && self.pairs >= GROUP_TOPICS.max {
+            return Err(GROUP_TOPICS.refuse(ErrorCode::BadArgument));
         }
         let is_new = partitions.is_none_or(|entries| !entries.contains_key(&place.partition));
-        if is_new && self.entries >= COMMITS_MAX {
-            return Err(invalid_request(format!(
-                "there are {COMMITS_MAX} committed offsets already, which is the limit; delete unused groups"
-            )));
+        if is_new && self.entries >= OFFSETS.max {
+            return Err(OFFSETS.refuse(ErrorCode::BadArgument));
         }
         Ok(())
     }

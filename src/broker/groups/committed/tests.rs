@@ -135,8 +135,8 @@ fn too_long_metadata_is_refused() {
 #[test]
 fn above_the_limits_offsets_load_and_advance_but_do_not_grow() {
     let mut committed = Committed {
-        entries: COMMITS_MAX,
-        metadata_bytes: METADATA_TOTAL_MAX,
+        entries: OFFSETS.max,
+        metadata_bytes: OFFSET_METADATA_BYTES.max,
         ..Committed::default()
     };
     committed.set(PLACE, noted(5), 0);

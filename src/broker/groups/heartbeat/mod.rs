@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use super::configs::GroupConfigs;
 use super::metadata::Changes;
-use super::{MEMBERSHIP_BYTES_MAX, events, names_from};
+use super::{events, names_from};
+use crate::api::limits::{CONSUMER_GROUP_BYTES, LimitUsage};
 use crate::api::{GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, RequestError};
 use crate::broker::deadlines::Deadlines;
 use group::{Group, MemberKey};
@@ -47,6 +48,10 @@ struct Shared {
 }
 
 impl HeartbeatGroups {
+    pub(super) fn limit_usage(&self) -> [LimitUsage; 1] {
+        [(CONSUMER_GROUP_BYTES, self.shared.bytes)]
+    }
+
     pub(super) fn events(&mut self) -> &mut events::Events {
         &mut self.shared.events
     }
@@ -79,7 +84,7 @@ impl HeartbeatGroups {
             interval: Duration::ZERO,
             assignment: None,
         };
-        let has_room = shared.bytes < MEMBERSHIP_BYTES_MAX;
+        let has_room = shared.bytes < CONSUMER_GROUP_BYTES.max;
         match request.epoch {
             Heartbeat::LEAVE => {
                 // As in Kafka, a topic change that the group has not seen yet shares the epoch of the leave.
@@ -117,7 +122,8 @@ impl HeartbeatGroups {
 
     /// Refuses a heartbeat that needs more memory than is left.
     pub(super) fn check_room(&self, request: &Heartbeat<'_>) -> Result<(), RequestError> {
-        if request.epoch < 0 || self.shared.bytes + request::bytes(request) <= MEMBERSHIP_BYTES_MAX
+        if request.epoch < 0
+            || self.shared.bytes + request::bytes(request) <= CONSUMER_GROUP_BYTES.max
         {
             return Ok(());
         }
@@ -130,12 +136,7 @@ impl HeartbeatGroups {
         }) {
             return Ok(());
         }
-        events::out_of_memory(request.group.as_bytes());
-        let message = format!(
-            "consumer groups are limited to {} MiB; stop unused consumers or subscribe to fewer topics",
-            MEMBERSHIP_BYTES_MAX >> 20
-        );
-        Err(RequestError::new(HeartbeatFault::Full, message))
+        Err(CONSUMER_GROUP_BYTES.refuse(HeartbeatFault::Full))
     }
 
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {

@@ -8,16 +8,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::{
-    AckMode, ConnectionId, Consume, PartitionKey, RequestError, StartAt, counted, invalid_request,
-};
+use crate::api::limits::CONSUME_PARTITIONS;
+use crate::api::{AckMode, ConnectionId, Consume, ErrorCode, PartitionKey, RequestError, StartAt};
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::broker::groups::ownership::Assignor;
 use crate::broker::groups::{Groups, Leave, Member, Part, SubscriptionId, events};
-
-/// Partitions of all subscriptions together. Each takes about 50 bytes, and 500 while a member has it.
-const PARTS_MAX: usize = if cfg!(test) { 5000 } else { 1_000_000 };
 
 impl Groups {
     /// Fails if a group cannot have a subscription of so many partitions.
@@ -29,7 +25,8 @@ impl Groups {
     ) -> Result<(), RequestError> {
         let fits = |groups: &Self| {
             let own = groups.find(group, topic).and_then(|id| groups.get(id));
-            groups.part_count + partitions <= PARTS_MAX + own.map_or(0, |own| own.parts.len())
+            groups.part_count + partitions
+                <= CONSUME_PARTITIONS.max + own.map_or(0, |own| own.parts.len())
         };
         if !fits(self) {
             self.drop_unused();
@@ -37,11 +34,7 @@ impl Groups {
         if fits(self) {
             return Ok(());
         }
-        let message = format!(
-            "{topic} with {} would exceed the limit of {PARTS_MAX} for all groups of CONSUME",
-            counted(partitions, "partition")
-        );
-        Err(invalid_request(message).with_advice("; FORGET unused groups"))
+        Err(CONSUME_PARTITIONS.refuse(ErrorCode::BadArgument))
     }
 
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::spans::{Holder, Lock, Place, ShareId, Span, State};
-use super::{BYTES_MAX, RETRY_INTERVAL, Shares};
+use super::{RETRY_INTERVAL, Shares};
+use crate::api::limits::SHARE_RECORD_BYTES;
 use crate::api::share::{Ack, Receipt, pack_failure};
 use crate::api::{RequestError, ShareFault};
 use crate::broker::errors;
@@ -30,7 +31,7 @@ pub(in crate::broker) struct Candidate {
 impl Shares {
     /// Records that are delivered already may take twice the limit.
     fn may_grow(&self) -> bool {
-        self.spans.bytes() < 2 * BYTES_MAX
+        self.spans.bytes() < 2 * SHARE_RECORD_BYTES.max
     }
 
     /// The lowest available offsets below `end`.
@@ -66,7 +67,7 @@ impl Shares {
         }
         let next = self.get(id).filter(|partition| partition.next < end)?.next;
         // At the memory limit every partition still advances, one record at a time.
-        let max_locks = if self.spans.bytes() < BYTES_MAX {
+        let max_locks = if self.spans.bytes() < SHARE_RECORD_BYTES.max {
             config.max_locks
         } else {
             1
@@ -144,10 +145,7 @@ impl Shares {
             }
             let splits = span.offsets.start < offsets.start || offsets.end < span.offsets.end;
             if splits && !self.may_grow() {
-                return refusal(format!(
-                    "the unfinished records of share groups are limited to {} MiB; acknowledge whole batches",
-                    (2 * BYTES_MAX) >> 20
-                ));
+                return Err(SHARE_RECORD_BYTES.refuse(ShareFault::NotAcquired));
             }
             next = span.offsets.end;
         }

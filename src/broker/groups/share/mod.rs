@@ -19,22 +19,21 @@ use std::time::Duration;
 use super::topic_index::TopicIndex;
 use super::view::{AnyView, GroupView, host_of};
 use super::{Groups, names_from};
+use crate::api::limits::{
+    LimitUsage, SHARE_PARTITION_BYTES, SHARE_RECORD_BYTES, SHARE_SESSION_BYTES,
+};
 use crate::api::share::{JobCounts, ShareCounters, ShareProgress};
 use crate::api::{
-    ConnectionId, GroupKind, GroupMember, GroupState, GroupSummary, PartitionKey, RequestError,
-    invalid_request, quoted,
+    ConnectionId, ErrorCode, GroupKind, GroupMember, GroupState, GroupSummary, PartitionKey,
+    RequestError,
 };
 use crate::clock::earliest;
 use crate::ordered::{CollectTree, SharedSort};
 use crate::storage::data_dir::TopicUuid;
 use spans::{ShareId, Spans};
 
-/// The limit of each of these in all groups together: spans, sessions.
-const BYTES_MAX: usize = 64 * 1024 * 1024;
-
 /// The estimated memory of a partition, without names, if it is the only one of its group.
 const PARTITION_BYTES: usize = 1200;
-const PARTITIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The interval at which a dead letter that could not be stored is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -108,6 +107,14 @@ pub(in crate::broker) struct Shares {
 }
 
 impl Shares {
+    pub(super) fn limit_usage(&self) -> [LimitUsage; 3] {
+        [
+            (SHARE_PARTITION_BYTES, self.partition_bytes),
+            (SHARE_RECORD_BYTES, self.spans.bytes()),
+            (SHARE_SESSION_BYTES, self.sessions.bytes()),
+        ]
+    }
+
     /// Drops all groups with their locks, for a reload. What belongs to connections stays, and no number or receipt is used again.
     pub(in crate::broker) fn unload(&mut self) {
         let old = std::mem::take(self);
@@ -239,14 +246,8 @@ impl Shares {
                 .contains_key(&new.number)
         }) {
             bytes += new.bytes();
-            if bytes > PARTITIONS_BYTES_MAX {
-                let message = format!(
-                    "group {} in topic {} would exceed the {} MiB for the partitions of share groups; delete unused groups",
-                    quoted(new.group.as_bytes()),
-                    new.topic,
-                    PARTITIONS_BYTES_MAX >> 20
-                );
-                return Err(invalid_request(message));
+            if bytes > SHARE_PARTITION_BYTES.max {
+                return Err(SHARE_PARTITION_BYTES.refuse(ErrorCode::BadArgument));
             }
         }
         Ok(())

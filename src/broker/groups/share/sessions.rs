@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::BYTES_MAX;
 use super::spans::Holder;
+use crate::api::limits::SHARE_SESSION_BYTES;
 use crate::api::share::{PartitionId, SessionKey};
 use crate::api::{ConnectionId, PartitionSet, RequestError, ShareFault};
 use crate::ordered::SharedSort;
@@ -31,6 +31,10 @@ pub(in crate::broker) struct Sessions {
 }
 
 impl Sessions {
+    pub(super) fn bytes(&self) -> usize {
+        self.by_key.len() * SESSION_BYTES + self.partitions * PARTITION_BYTES
+    }
+
     pub(in crate::broker) fn get(&self, key: &SessionKey) -> Result<&Session, RequestError> {
         self.by_key.get(key).ok_or_else(not_found)
     }
@@ -47,14 +51,9 @@ impl Sessions {
         let new = added
             .iter()
             .filter(|id| known.is_none_or(|session| !session.partitions.contains(id)));
-        let bytes = (self.by_key.len() + usize::from(known.is_none())) * SESSION_BYTES
-            + (self.partitions + new.count()) * PARTITION_BYTES;
-        if bytes > BYTES_MAX {
-            let message = format!(
-                "share sessions are limited to {} MiB; stop unused consumers",
-                BYTES_MAX >> 20
-            );
-            return Err(RequestError::new(ShareFault::SessionLimit, message));
+        let more = usize::from(known.is_none()) * SESSION_BYTES + new.count() * PARTITION_BYTES;
+        if self.bytes() + more > SHARE_SESSION_BYTES.max {
+            return Err(SHARE_SESSION_BYTES.refuse(ShareFault::SessionLimit));
         }
         if epoch == 0 {
             self.opened += 1;

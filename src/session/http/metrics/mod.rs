@@ -88,6 +88,7 @@ impl Scrape {
         write_build(&mut begun);
         write_stats(stats, &mut begun);
         write_warnings(caller, &mut begun);
+        write_limits(caller, &mut begun);
         write_times(caller.times(), &mut begun);
         let partitions = stats.get("partitions").copied().unwrap_or_default();
         write_omitted(limits, partitions, caller, &mut begun);
@@ -242,6 +243,20 @@ fn write_warnings<F: Fs>(caller: &Caller<'_, F>, out: &mut Vec<u8>) {
     for (kind, message) in caller.warnings().unwrap_or_default() {
         let labels = [("kind", kind.as_bytes())];
         number(name, &labels, u8::from(message.is_some()), out);
+    }
+}
+
+fn write_limits<F: Fs>(caller: &Caller<'_, F>, out: &mut Vec<u8>) {
+    let usage = caller.limit_usage().unwrap_or_default();
+    let name = "mini_broker_limit_used";
+    metric(name, Kind::Gauge, "How much of a limit is used.", out);
+    for (limit, used) in &usage {
+        number(name, &[("limit", limit.name.as_bytes())], *used, out);
+    }
+    let name = "mini_broker_limit_max";
+    metric(name, Kind::Gauge, "The value of a limit.", out);
+    for (limit, _) in &usage {
+        number(name, &[("limit", limit.name.as_bytes())], limit.max, out);
     }
 }
 
