@@ -16,6 +16,7 @@ use crate::session::http::HttpSettings;
 
 use super::bind::Bound;
 use super::control::{self, ControlSocket};
+use super::heap::HeapWatch;
 use super::listener::{LISTENERS_MAX, Listener};
 use super::options::ServerOptions;
 use super::server::{Limits, Server};
@@ -39,6 +40,7 @@ pub struct EventLoop<F: Fs> {
     /// A byte on it, or its end, stops the loop.
     stop: UnixStream,
     control: Option<ControlSocket>,
+    heap: HeapWatch,
     server: Server<F, Socket>,
 }
 
@@ -71,6 +73,7 @@ impl<F: Fs> EventLoop<F> {
             listener: Some(Listener::new(listeners, limits.max_descriptors)),
             stop,
             control: None,
+            heap: HeapWatch::default(),
             server: Server::new(broker, clock, limits),
         })
     }
@@ -166,11 +169,17 @@ impl<F: Fs> EventLoop<F> {
 
     fn turn(&mut self) -> io::Result<()> {
         let accept_at = self.listener.as_ref().and_then(Listener::next_deadline);
-        let accept_in = accept_at.map(|at| at.saturating_sub(self.server.now().mono));
-        let timeout = earliest(&[self.server.timeout(), accept_in]);
+        let due = earliest(&[accept_at, self.heap.next_deadline()]);
+        let due_in = due.map(|at| at.saturating_sub(self.server.now().mono));
+        let timeout = earliest(&[self.server.timeout(), due_in]);
         let timeout = self.server.begin_wait(timeout);
         self.wait(timeout)?;
         let now = self.server.now();
+        if self.heap.next_check <= now.mono
+            && self.heap.check(&self.server.broker.limit_usage(), now.mono)
+        {
+            crate::sys::trim_heap();
+        }
         if self.note_events(now) {
             self.check_stop(now);
         }

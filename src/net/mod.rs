@@ -10,6 +10,7 @@ mod bind;
 mod connection;
 pub(crate) mod control;
 mod event_loop;
+mod heap;
 mod listener;
 mod memory;
 mod options;

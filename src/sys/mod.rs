@@ -263,6 +263,15 @@ fn checked(result: i32) -> io::Result<()> {
     }
 }
 
+/// Returns the free pages of glibc's heap to the system. Does nothing with another C library.
+pub(crate) fn trim_heap() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: it takes no pointer, and locks the allocator itself.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// The CPU time of this process, in user and system mode.
 pub(crate) fn cpu_time() -> Duration {
     let mut time = libc::timespec {
