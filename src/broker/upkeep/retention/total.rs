@@ -53,6 +53,16 @@ struct Check {
     oldest: BinaryHeap<Reverse<(i64, PartitionKey)>>,
     /// False if the limit would be exceeded even without the active segments.
     deletes_active: bool,
+    allowance: Allowance,
+}
+
+/// What a check may delete before it adds up the sizes of all partitions again.
+#[derive(Debug, Default)]
+struct Allowance {
+    /// It ends when the broker's count of deleted bytes reaches this.
+    retired_bytes: u64,
+    /// It also ends with a change of topics or a slice of compaction, which free space too.
+    changes: (u64, u64),
 }
 
 /// Bytes of all logs, by what retention may do with them.
@@ -182,14 +192,17 @@ impl<F: Fs> Store<F> {
                 deletes_active || self.log(key).is_some_and(|log| log.held_bytes() > 0)
             });
         }
-        if self.is_over_total() {
+        if self.is_over_total(&mut check.allowance) {
             check.to_rank = keys();
         }
         check
     }
 
     fn delete_oldest(&mut self, check: &mut Check, now: Now) -> Option<Look> {
-        let Reverse((time, key)) = check.oldest.pop().filter(|_| self.is_over_total())?;
+        let Reverse((time, key)) = check
+            .oldest
+            .pop()
+            .filter(|_| self.is_over_total(&mut check.allowance))?;
         let mut look = Look::Nothing;
         // The partition may have changed since it was ranked.
         if self.oldest_time(key, check) == Some(time) {
@@ -237,9 +250,20 @@ impl<F: Fs> Store<F> {
     }
 
     /// Leaves what was appended during this check to the next one, so that a check ends under any load.
-    fn is_over_total(&self) -> bool {
-        self.log_bytes().saturating_sub(self.unchecked_bytes())
-            > self.settings.retention_total_bytes
+    fn is_over_total(&self, allowance: &mut Allowance) -> bool {
+        let changes = (self.topics.version(), self.stats.cleaner_slices);
+        if allowance.changes == changes && self.stats.retired_bytes < allowance.retired_bytes {
+            return true;
+        }
+        let checked = self.log_bytes().saturating_sub(self.unchecked_bytes());
+        let excess = checked.saturating_sub(self.settings.retention_total_bytes);
+        // Only half, so that the last deletions follow an exact count.
+        let retired_bytes = self.stats.retired_bytes + excess / 2;
+        *allowance = Allowance {
+            retired_bytes,
+            changes,
+        };
+        excess > 0
     }
 
     fn unchecked_bytes(&self) -> u64 {
