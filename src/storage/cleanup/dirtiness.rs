@@ -92,11 +92,14 @@ impl<F: Fs> Log<F> {
             reason = "a ratio of byte counts, compared with a config"
         )]
         let ratio = bytes as f64 / (bytes + clean) as f64;
-        let oldest = self.with_view(first, |view, window| window.head(view.bounds.layout, 0))?;
-        let waits = oldest.is_ok_and(|head| {
-            now_ms.saturating_sub(head.max_timestamp) > self.config.max_compaction_lag_ms
-        });
-        let is_due = ratio > self.config.min_cleanable_dirty_ratio || waits;
+        let mut is_due = ratio > self.config.min_cleanable_dirty_ratio;
+        if !is_due && self.config.max_compaction_lag_ms < i64::MAX {
+            let oldest =
+                self.with_view(first, |view, window| window.head(view.bounds.layout, 0))?;
+            is_due = oldest.is_ok_and(|head| {
+                now_ms.saturating_sub(head.max_timestamp) > self.config.max_compaction_lag_ms
+            });
+        }
         Ok(Some(Dirtiness {
             ratio,
             bytes,
