@@ -35,6 +35,22 @@ struct Entry {
     description: String,
 }
 
+impl Entry {
+    /// Appends a line of help. Only a paragraph or a possible value starts a new line.
+    fn append(&mut self, line: &str, follows_blank_line: bool) {
+        // Notes such as `[default: 1]` stay inline, as in the short help.
+        let starts_paragraph = follows_blank_line && !line.starts_with('[');
+        let is_value = line.starts_with("- ") && self.description.contains("Possible values:");
+        let separator = if starts_paragraph || is_value {
+            '\n'
+        } else {
+            ' '
+        };
+        self.description.push(separator);
+        self.description.push_str(line);
+    }
+}
+
 struct Help {
     about: String,
     usage: String,
@@ -64,6 +80,7 @@ impl Help {
         let mut flags: Vec<Entry> = Vec::new();
         let mut actions = Vec::new();
         let mut heading = "";
+        let mut follows_blank_line = false;
         for line in sections.lines().take_while(|line| *line != "Examples:") {
             let content = line.trim();
             let indent = line.len() - line.trim_start().len();
@@ -82,8 +99,12 @@ impl Help {
                         description: description.to_owned(),
                     });
                 }
-                _ => write!(entries.last_mut().unwrap().description, " {content}").unwrap(),
+                _ => entries
+                    .last_mut()
+                    .unwrap()
+                    .append(content, follows_blank_line),
             }
+            follows_blank_line = content.is_empty();
         }
         subcommands.retain(|entry| entry.name != "help");
         flags.retain(|entry| entry.name != "-h, --help" && !entry.description.is_empty());
@@ -125,7 +146,8 @@ fn write_table(page: &mut String, heading: &str, entries: &[Entry]) {
         let description = if entry.description.contains("`$MINI_BROKER_CONNECT`") {
             "The [broker's address](commands.md#what-all-commands-share)".to_owned()
         } else {
-            prose(&entry.description).replace('|', "\\|")
+            let lines: Vec<_> = entry.description.trim().lines().map(prose).collect();
+            lines.join("<br>").replace('|', "\\|")
         };
         let name = entry.name.replace('|', "\\|");
         writeln!(page, "| `{name}` | {description} |").unwrap();
