@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use crate::sys;
 
 /// The distance between probed bytes. Pages enter and leave the cache in runs, and probing each would cost as much as the read.
-const PROBE_BYTES: usize = 64 << 10;
+const PROBE_BYTES: usize = 128 << 10;
 
 /// The method that works for a file.
 #[derive(Debug, Default, Clone, Copy)]

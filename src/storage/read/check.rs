@@ -23,10 +23,13 @@ use crate::work;
 pub(super) const CHECK_BYTES_MAX: u64 = work::PHASE as u64 / 2;
 
 /// Small entries are read in chunks that stay in the processor's cache.
-const CHUNK_BYTES: u64 = 128 << 10;
+const CHUNK_BYTES: u64 = 320 << 10;
+
+/// A reader has prefetched at least so much.
+const PREFETCHED_BYTES: u64 = 128 << 10;
 
 /// Larger entries are read one by one, because the part that a chunk cuts off is read twice.
-const SMALL_ENTRY_BYTES_MAX: u64 = CHUNK_BYTES / 4;
+const SMALL_ENTRY_BYTES_MAX: u64 = 32 << 10;
 
 /// Whole entries of one segment that a reader is about to get.
 pub(super) struct Candidate<T> {
@@ -137,6 +140,11 @@ impl<F: Fs> Log<F> {
         stop: u64,
         end: u64,
     ) -> (u64, i64) {
+        if walk.position() < stop
+            && let Ok(Ok(first)) = window.head(view.bounds.layout, walk.position())
+        {
+            window.read_at_least(chunk_bytes(&first, walk.position()..stop));
+        }
         loop {
             let passed = (walk.position(), walk.expected());
             if passed.0 >= stop
@@ -148,9 +156,7 @@ impl<F: Fs> Log<F> {
             else {
                 return passed;
             };
-            let is_small = u64::from(head.length) <= SMALL_ENTRY_BYTES_MAX;
-            let rest = stop.saturating_sub(passed.0);
-            window.read_at_least(if is_small { rest.min(CHUNK_BYTES) } else { 0 });
+            window.read_at_least(chunk_bytes(&head, walk.position()..stop));
         }
     }
 
@@ -187,6 +193,15 @@ impl<F: Fs> Log<F> {
     }
 }
 
+/// How much to read at once for the entries that begin in `rest`, if they resemble this one.
+fn chunk_bytes(head: &EntryHead, rest: Range<u64>) -> u64 {
+    let length = u64::from(head.length);
+    if length > SMALL_ENTRY_BYTES_MAX {
+        return 0;
+    }
+    (rest.end.saturating_sub(rest.start) + length).min(CHUNK_BYTES)
+}
+
 /// Passes the next entry if it is readable and intact, and charges the work of its checksum.
 pub(super) fn next_intact<F: Fs>(
     view: &View<'_, F>,
@@ -198,11 +213,10 @@ pub(super) fn next_intact<F: Fs>(
     Some(head)
 }
 
-/// How far one read may check a range without waiting for the disk. The reader has prefetched the
-/// first chunk.
+/// How far one read may check a range without waiting for the disk.
 pub(super) fn cached_end<F: Fs>(view: &View<'_, F>, range: Range<u64>) -> u64 {
     let mut len = range.end.saturating_sub(range.start).min(CHECK_BYTES_MAX);
-    while len > CHUNK_BYTES && !view.log.is_cached(range.start..range.start + len) {
+    while len > PREFETCHED_BYTES && !view.log.is_cached(range.start..range.start + len) {
         len /= 2;
     }
     range.start + len
