@@ -237,9 +237,9 @@ impl<'c, F: Fs> Check<'c, F> {
         let what = match read_text(self.fs, &path) {
             Ok(Some(text)) => match parse_properties(&text) {
                 Ok(identity) => {
-self.cluster_id = identity.cluster_id;
-return Ok(());
-}
+                    self.cluster_id = identity.cluster_id;
+                    return Ok(());
+                }
                 Err(PropertiesFault::OtherFormat(format)) if format > FORMAT_4 => {
                     return Err(Error::Unfit(format!(
                         "{} has format {format}, this program knows format {FORMAT_4}: use the newer version that wrote it",

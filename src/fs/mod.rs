@@ -84,14 +84,18 @@ pub trait ReadAt: Debug {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// The descriptor that sendfile can take, where there is one.
-    fn fd(&self) -> Option<BorrowedFd<'_>>;
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
 
     /// Whether reading these bytes would not wait for the disk. Where the answer is no, read-ahead of the range was
     /// asked for, so that the answer turns to yes soon. A file system that cannot tell answers yes.
     ///
     /// # Errors
     /// What the system says.
-    fn is_resident(&self, position: u64, len: u64) -> io::Result<bool>;
+    fn is_resident(&self, _position: u64, _len: u64) -> io::Result<bool> {
+        Ok(true)
+    }
 
     /// As [`ReadAt::is_resident`], but it neither starts nor waits for a read-ahead.
     #[doc(hidden)]

@@ -4,7 +4,6 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::fs::File;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -219,13 +218,5 @@ impl ReadAt for CopiedLog<'_> {
             .copy
             .read(&self.path, position..position + buffer.len() as u64)?;
         io::Read::read(&mut content.as_slice(), buffer)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
-        Ok(false)
     }
 }

@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
 
 use crate::fs::{ReadAt, may_be_transient};
 
@@ -77,14 +76,6 @@ impl ReadAt for Sectors<'_> {
         }
         Ok(filled)
     }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
-        Ok(false)
-    }
 }
 
 #[cfg(test)]
@@ -102,14 +93,6 @@ mod tests {
             }
             buffer.fill(1);
             Ok(buffer.len())
-        }
-
-        fn fd(&self) -> Option<BorrowedFd<'_>> {
-            None
-        }
-
-        fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
-            Ok(false)
         }
     }
 

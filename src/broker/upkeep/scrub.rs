@@ -255,7 +255,7 @@ impl<F: Fs> Store<F> {
             (state.findings, state.clean_since_ms, *is_unsaved) = (findings, None, true);
         }
         if *is_unsaved {
-            match state.write(&self.fs, &self.settings.data_dir) {
+            match state.write(&self.data_dir) {
                 Ok(()) => *is_unsaved = false,
                 Err(error) => log::warn!("{error}; a restart would forget the latest checks"),
             }

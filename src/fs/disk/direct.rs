@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -58,14 +57,6 @@ impl ReadAt for DirectFile {
             }
         }
         blocks.get(skipped..filled).unwrap_or_default().read(buf)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
-        Ok(true)
     }
 }
 

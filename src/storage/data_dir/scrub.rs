@@ -2,14 +2,12 @@
 //!
 //! It is disposable. Without it, the check starts a new pass and finds the damage again.
 
-use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoints::TMP;
-use super::checksum::{verified, with_checksum};
-use super::{read_text, replace_whole};
+use super::DataDir;
+use super::restore::read_json;
 use crate::fs::Fs;
 use crate::storage::Error;
 
@@ -49,9 +47,7 @@ impl ScrubState {
     /// The default if the file is missing or damaged.
     pub(crate) fn read(fs: &impl Fs, root: &Path) -> Self {
         let path = root.join(SCRUB);
-        let parse = |text: String| Ok(serde_json::from_str(verified(&text)?)?);
-        let read: io::Result<Option<Self>> =
-            read_text(fs, &path).and_then(|text| text.map(parse).transpose());
+        let read = read_json::<_, Self>(fs, &path);
         if let Err(error) = &read {
             log::warn!(
                 "{} is ignored: {error}; the background check starts again",
@@ -62,10 +58,7 @@ impl ScrubState {
     }
 
     /// Replaces the file. On a full disk this fails, and leaves `spare` to more important files.
-    pub(crate) fn write(&self, fs: &impl Fs, root: &Path) -> Result<(), Error> {
-        let path = root.join(SCRUB);
-        let json = serde_json::to_string(self).map_err(io::Error::from);
-        let json = json.map_err(Error::io("encode", &path))?;
-        replace_whole(fs, &root.join(TMP), &path, with_checksum(&(json + "\n")))
+    pub(crate) fn write(&self, data_dir: &DataDir<impl Fs>) -> Result<(), Error> {
+        data_dir.write_json(SCRUB, self)
     }
 }

@@ -102,8 +102,8 @@ impl SegmentCheck {
         let len = file.data_end()?.min(self.size).min(INDEX_BYTES_MAX);
         let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
         file.read_at(&mut bytes, 0)?;
-        let (entries, _) = bytes.as_chunks::<{ OffsetRow::BYTES }>();
-        let rows = entries.iter().copied().map(OffsetRow::decode);
+        let rows = (0..bytes.len() / OffsetRow::BYTES)
+            .filter_map(|number| OffsetRow::read(&bytes, number));
         let used = rows
             .enumerate()
             .filter(|(number, row)| *number == 0 || row.position > 0);
@@ -119,16 +119,10 @@ impl SegmentCheck {
             upper,
             layout: Layout::V2,
         });
-        let mut position = 0;
-        for &row in self.rows.iter().rev() {
-            if i64::from(row.relative) < self.from_offset - base
-                && bounds.is_met(window, row, base)?
-            {
-                position = row.position.into();
-                break;
-            }
-        }
-        Ok((bounds.layout, Walk::new(bounds, position, base)))
+        Ok((
+            bounds.layout,
+            Walk::before(bounds, window, &self.rows, self.from_offset)?,
+        ))
     }
 
     fn advance(&mut self, window: &mut Window<'_>, bytes: u64) -> io::Result<u64> {

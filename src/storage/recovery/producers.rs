@@ -432,13 +432,7 @@ impl<F: Fs> Log<F> {
         if bounds.layout != Layout::V3 && !has_open {
             return Ok(0);
         }
-        let is_before = |relative: u32| bounds.base + i64::from(relative) < from;
-        let (rows, _) = view.index.partition_point(|row| is_before(row.relative));
-        let start = match rows.checked_sub(1).and_then(|last| view.index.get(last)) {
-            Some(row) if bounds.is_met(window, row, bounds.base)? => row.position.into(),
-            _ => 0,
-        };
-        let (mut walk, mut bytes) = (Walk::new(bounds, start, bounds.base), 0);
+        let (mut walk, mut bytes) = (Walk::before(bounds, window, view.index, from)?, 0);
         loop {
             let flow = match walk.step(window, view.index)? {
                 Step::Entry { position, head }

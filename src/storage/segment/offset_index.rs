@@ -17,13 +17,6 @@ pub struct OffsetRow {
 }
 
 impl OffsetRow {
-    pub(in crate::storage) fn decode([r0, r1, r2, r3, p0, p1, p2, p3]: [u8; 8]) -> Self {
-        Self {
-            relative: u32::from_be_bytes([r0, r1, r2, r3]),
-            position: u32::from_be_bytes([p0, p1, p2, p3]),
-        }
-    }
-
     /// The row of an entry in segment `base`, if its offset and position fit.
     pub(crate) fn of(base: i64, position: u64, head: &EntryHead) -> Option<Self> {
         Some(Self {
@@ -37,7 +30,11 @@ impl Row for OffsetRow {
     const BYTES: usize = 8;
 
     fn read<M: Map>(map: &M, number: usize) -> Option<Self> {
-        map.row(number * Self::BYTES).map(Self::decode)
+        let [r0, r1, r2, r3, p0, p1, p2, p3] = map.row(number * Self::BYTES)?;
+        Some(Self {
+            relative: u32::from_be_bytes([r0, r1, r2, r3]),
+            position: u32::from_be_bytes([p0, p1, p2, p3]),
+        })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {

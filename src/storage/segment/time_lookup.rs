@@ -8,7 +8,6 @@ use crate::fs::Fs;
 use crate::record::StoredRecord;
 
 use super::lookup::View;
-use super::offset_index::OffsetRow;
 use super::time_index::TimeRow;
 use super::walk::{Step, Stretch, Walk};
 use super::window::Window;
@@ -54,21 +53,20 @@ pub(in crate::storage) fn find_time<F: Fs>(
     }
     let below = match row {
         _ if is_odd => 0,
-        Some(row) => row.relative,
-        None => u32::MAX,
+        Some(row) => view.bounds.base + i64::from(row.relative),
+        None => i64::MAX,
     };
-    let from_start = u32::try_from(log_start - view.bounds.base).unwrap_or(0);
-    let mut start = start_below(view, window, below, from_start)?;
+    let mut walk = Walk::before(view.bounds, window, view.index, below.max(log_start + 1))?;
+    let start = walk.position();
     // An indexed record before `row` that is later than `before` proves that time entries are missing.
     if start > 0
         && let Ok(head) = window.head(view.bounds.layout, start)?
-        && head.last_offset - view.bounds.base < i64::from(below)
+        && head.last_offset < below
         && before.is_none_or(|before| head.max_timestamp > before.timestamp)
     {
         is_odd = true;
-        start = start_below(view, window, 0, from_start)?;
+        walk = Walk::before(view.bounds, window, view.index, log_start + 1)?;
     }
-    let mut walk = Walk::new(view.bounds, start, view.bounds.base);
     let is_wanted = |stored: &StoredRecord<'_>| {
         stored.record.timestamp >= timestamp && stored.offset >= log_start
     };
@@ -122,9 +120,7 @@ pub(in crate::storage) fn intact_end_before<F: Fs>(
     window: &mut Window<'_>,
     offset: i64,
 ) -> io::Result<Option<i64>> {
-    let below = u32::try_from(offset - view.bounds.base).unwrap_or(u32::MAX);
-    let start = start_below(view, window, below, 0)?;
-    let mut walk = Walk::new(view.bounds, start, view.bounds.base);
+    let mut walk = Walk::before(view.bounds, window, view.index, offset)?;
     let mut end = None;
     while walk.expected() < offset
         && let Some((_, head)) = walk.next_entry(window, view.index)?
@@ -135,31 +131,10 @@ pub(in crate::storage) fn intact_end_before<F: Fs>(
     Ok(end)
 }
 
-/// The position of the last entry that a row leads to, with a row below `below` or not above `from_start`; 0 where there is none.
-fn start_below<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
-    below: u32,
-    from_start: u32,
-) -> io::Result<u64> {
-    let is_before = |row: &OffsetRow| row.relative < below || row.relative <= from_start;
-    let (rows, _) = view.index.partition_point(is_before);
-    for number in (0..rows).rev() {
-        if let Some(row) = view.index.get(number).filter(is_before)
-            && u64::from(row.position) < view.limit
-            && view.bounds.is_met(window, row, view.bounds.base)?
-        {
-            return Ok(u64::from(row.position));
-        }
-    }
-    Ok(0)
-}
-
 /// Whether the record that a time row names is there with the row's timestamp.
 fn is_named<F: Fs>(view: &View<'_, F>, window: &mut Window<'_>, row: TimeRow) -> io::Result<bool> {
     let offset = view.bounds.base + i64::from(row.relative);
-    let start = start_below(view, window, row.relative, 0)?;
-    let mut walk = Walk::new(view.bounds, start, view.bounds.base);
+    let mut walk = Walk::before(view.bounds, window, view.index, offset)?;
     while let Some((_, head)) = walk.next_head(window)? {
         if head.last_offset >= offset {
             return Ok(head.last_offset == offset && head.max_timestamp == row.timestamp);

@@ -371,6 +371,26 @@ impl Walk {
         }
     }
 
+    /// A walk from the last intact indexed entry that ends below `offset`, or else from the start.
+    pub(in crate::storage) fn before(
+        bounds: Bounds,
+        window: &mut Window<'_>,
+        rows: &dyn OffsetRows,
+        offset: i64,
+    ) -> io::Result<Self> {
+        let below = |number| {
+            rows.row(number)
+                .filter(|row| bounds.base + i64::from(row.relative) < offset)
+        };
+        let count = partition_point(rows.row_count(), |number| below(number).is_some());
+        for row in (0..count).rev().filter_map(below) {
+            if bounds.is_met(window, row, bounds.base)? {
+                return Ok(Self::new(bounds, row.position.into(), bounds.base));
+            }
+        }
+        Ok(Self::new(bounds, 0, bounds.base))
+    }
+
     /// For a log's last segment, whose final batch needs this evidence.
     pub(crate) fn with_log_end(mut self, log_end: Option<LogEnd>) -> Self {
         self.log_end = log_end;

@@ -4,7 +4,6 @@
 
 use std::fmt;
 use std::io::{self, Read};
-use std::os::fd::BorrowedFd;
 
 use crate::format::batch::BatchHead;
 use crate::format::{DecodeError, EntryHead, Layout};
@@ -40,14 +39,6 @@ impl fmt::Debug for MemoryRange {
 impl ReadAt for MemoryRange {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.rest(position).unwrap_or_default().read(buf)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
-        Ok(true)
     }
 
     fn as_slice(&self, position: u64, len: u64) -> Option<&[u8]> {
