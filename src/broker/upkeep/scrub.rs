@@ -11,7 +11,7 @@ use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::fs::task::Task;
-use crate::storage::data_dir::scrub::{Pass, Place, ScrubState};
+use crate::storage::data_dir::scrub::{Place, ScrubState};
 use crate::storage::{Log, SegmentCheck};
 
 /// The time in which all bytes are checked once.
@@ -116,10 +116,7 @@ impl<F: Fs> Store<F> {
         scrub.bytes_left = Some(due_bytes.min(bytes_max)).filter(|bytes| *bytes < total);
         scrub.due = Some(now.mono);
         scrub.state.share_ms = Some(now.wall_ms);
-        scrub.state.pass.get_or_insert_with(|| Pass {
-            started_ms: now.wall_ms,
-            ..Pass::default()
-        });
+        scrub.state.pass.get_or_insert_default();
     }
 
     /// Starts or collects one piece, and stores new findings, whoever made them.
@@ -206,7 +203,6 @@ impl<F: Fs> Store<F> {
             .iter()
             .filter(|it| it.log.is_damaged())
             .count();
-        let is_clean = damaged == 0 && self.unserved.is_empty();
         let unused_ms = scaled(
             CYCLE_MS,
             self.scrub.bytes_left.unwrap_or(0),
@@ -217,11 +213,7 @@ impl<F: Fs> Store<F> {
         state.share_ms = state
             .share_ms
             .map(|time| time.saturating_sub_unsigned(unused_ms));
-        state.clean_since_ms = state
-            .pass
-            .take()
-            .map(|pass| pass.started_ms)
-            .filter(|_| is_clean);
+        state.pass = None;
         state.completed_ms = Some(now.wall_ms);
         log::info!("the background check has read all segments: damaged_partitions={damaged}");
     }
@@ -252,7 +244,7 @@ impl<F: Fs> Store<F> {
             state, is_unsaved, ..
         } = &mut self.scrub;
         if findings != state.findings {
-            (state.findings, state.clean_since_ms, *is_unsaved) = (findings, None, true);
+            (state.findings, *is_unsaved) = (findings, true);
         }
         if *is_unsaved {
             match state.write(&self.data_dir) {

@@ -24,7 +24,6 @@ pub(crate) struct Place {
 /// A pass over all partitions, in the order of their names.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pass {
-    pub(crate) started_ms: i64,
     pub(crate) next: Place,
     /// The end of that partition when the pass reached it. A producer can outrun the check.
     pub(crate) end_offset: Option<i64>,
@@ -38,8 +37,6 @@ pub(crate) struct ScrubState {
     pub(crate) share_ms: Option<i64>,
     /// The end of the last full pass.
     pub(crate) completed_ms: Option<i64>,
-    /// The start of that pass, unless damage was known at its end or has been found since.
-    pub(crate) clean_since_ms: Option<i64>,
     pub(crate) findings: Vec<Place>,
 }
 
