@@ -158,7 +158,8 @@ fn damage_segment(sim: &Sim, topic: &str) -> Range<i64> {
     let field = sim.pick(&[6..8, 0..27, 0..head.length as usize]);
     let (mut position, mask) = (start + sim.random(field), 1_u8 << sim.random(0..8));
     let mut is_ambiguous = false;
-    if sim.one_in(4) {
+    // Only zeros destroy all proof in a marker.
+    if sim.one_in(if topic == "txn" { 2 } else { 4 }) {
         position = segment.zero_sector(sim, position);
     } else {
         if topic == "table" && position < start + 8 {

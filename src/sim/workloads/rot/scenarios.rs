@@ -79,9 +79,10 @@ impl Scene {
 
     fn fetch(&mut self, offset: i64) -> Result<Vec<u8>> {
         run(&mut self.machine, async move |client| {
-            readers::fetch(client, &[("t", offset)], 450_000, 0)
-                .await
-                .remove(0)
+            let mut results = readers::fetch(client, &[("t", offset)], 450_000, 0).await;
+            // The check ahead runs after the response.
+            client.sim.sleep(100).await;
+            results.remove(0)
         })
     }
 
