@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{hash, is_within, push_bounded, span};
 use crate::api::{ConnectionId, quoted};
-use crate::broker::groups::events::MemberEvent;
+use crate::broker::groups::events::{LeaveReason, MemberEvent};
 
 /// The time for restarting a consumer, on top of the group's timeouts.
 const RESTART_TIME: Duration = Duration::from_mins(2);
@@ -15,14 +15,6 @@ const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
 const POLL_WINDOW_MAX: Duration = Duration::from_mins(30);
 const DEPARTURES_MAX: usize = 8;
 const CONTACTS_MAX: usize = 1024;
-
-/// The reasons of members that leave by themselves.
-const VOLUNTARY: [&str; 4] = [
-    "it sent LeaveGroup",
-    "it sent its last heartbeat",
-    "its CONSUME ended",
-    "its connection closed",
-];
 
 #[derive(Debug, Default)]
 struct Contact {
@@ -39,7 +31,7 @@ pub(super) struct Departure {
     pub(super) at: Duration,
     /// Escaped, with its host.
     pub(super) member: String,
-    reason: Box<str>,
+    reason: LeaveReason,
     contact: Contact,
     /// Whether its connection was open when it left.
     was_connected: Option<bool>,
@@ -67,7 +59,7 @@ pub(super) enum Exit {
 
 impl Departure {
     pub(super) fn exit(&self) -> Exit {
-        if VOLUNTARY.contains(&&*self.reason) {
+        if self.reason.is_voluntary() {
             let is_timeout = self.contact.stated_reason.as_ref().map_or(
                 self.has_survived && self.outlasted_poll.is_some(),
                 |reason| reason.contains("poll"),
@@ -78,12 +70,11 @@ impl Departure {
                 Exit::Closed
             };
         }
-        match (self.was_connected, &*self.reason) {
-            (Some(false), "a new member has its instance id") => Exit::Restarted,
-            (_, reason) if reason.starts_with("it is static") => Exit::Restarted,
+        match (self.was_connected, &self.reason) {
+            (Some(false), LeaveReason::Replaced) | (_, LeaveReason::StaticLeave) => Exit::Restarted,
             (Some(false), _) => Exit::Died,
-            (Some(true), "its session timed out") => Exit::Silent,
-            (Some(true), "a new member has its instance id") => Exit::Fenced,
+            (Some(true), LeaveReason::SessionTimeout) => Exit::Silent,
+            (Some(true), LeaveReason::Replaced) => Exit::Fenced,
             _ => Exit::Removed,
         }
     }

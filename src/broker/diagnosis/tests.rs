@@ -12,7 +12,7 @@ use super::positions::Position;
 use crate::api::share::{JobCounts, ShareProgress};
 use crate::api::{ConnectionId, GroupKind, PartitionKey};
 use crate::auth::Principal;
-use crate::broker::groups::events::MemberEvent;
+use crate::broker::groups::events::{LeaveReason, MemberEvent};
 use crate::record::Isolation;
 
 fn fetch(at: Duration, first_offset: i64, offset: i64) -> Fetch {
@@ -126,12 +126,12 @@ impl Group {
         }
     }
 
-    fn change(&mut self, member: u64, left_because: Option<&str>) {
+    fn change(&mut self, member: u64, left_because: Option<LeaveReason>) {
         let event = MemberEvent {
             group: self.facts.group.into(),
             member: format!("m{member}"),
             host: "10.0.0.5".into(),
-            left_because: left_because.map(Into::into),
+            left_because,
         };
         let now = self.now();
         self.evidence
@@ -341,7 +341,7 @@ fn a_rolling_restart_is_healthy() {
         group.produce(10);
         group.facts.is_rebalancing = group.second < 40 && group.second % 4 < 2;
         match (group.second / 4, group.second % 4) {
-            (member @ ..10, 0) => group.change(member, Some("it sent LeaveGroup")),
+            (member @ ..10, 0) => group.change(member, Some(LeaveReason::LeaveGroup)),
             (member @ ..10, 1) => group.change(member + 10, None),
             _ => group.commit(0, i64::MAX),
         }
@@ -356,7 +356,7 @@ fn restarts_of_a_static_member_are_a_loop_only_without_progress() {
             let member = group.second / 17;
             let members = &mut group.evidence.members;
             members.note_request(&format!("m{member}"), ConnectionId(member), None);
-            group.change(member, Some("a new member has its instance id"));
+            group.change(member, Some(LeaveReason::Replaced));
             group.change(member + 1, None);
         }
     };
@@ -456,7 +456,7 @@ fn a_crash_loop_names_who_left_and_why() {
     let mut group = Group::classic();
     let found = group.is_named(Cause::RebalanceLoop, |group| match group.second % 10 {
         1 => group.change(group.second / 10, None),
-        9 => group.change(group.second / 10, Some("its session timed out")),
+        9 => group.change(group.second / 10, Some(LeaveReason::SessionTimeout)),
         _ => {}
     });
     assert_eq!(
@@ -477,7 +477,7 @@ fn a_periodic_consumer_is_a_loop_only_if_a_partition_does_not_move() {
                 group.change(member, None);
             } else if second == period / 2 {
                 (0..moving).for_each(|partition| group.commit(partition, i64::MAX));
-                group.change(member, Some("it sent LeaveGroup"));
+                group.change(member, Some(LeaveReason::LeaveGroup));
             }
         });
         let is_loop = |found: &Diagnosis| found.cause == Cause::RebalanceLoop;
@@ -500,7 +500,7 @@ fn a_consumer_that_leaves_after_each_slow_record_is_falling_behind() {
             group.change(member, None);
         } else if second == 7 {
             group.commit(0, 1);
-            group.change(member, Some("it sent LeaveGroup"));
+            group.change(member, Some(LeaveReason::LeaveGroup));
         }
     });
     let named = all[60..]
@@ -531,7 +531,7 @@ fn a_loop_without_any_commit_is_also_named_between_its_members() {
         }
         7 => {
             (group.facts.members, group.first().is_in_lag) = (0, false);
-            group.change(group.second / 9, Some("it sent LeaveGroup"));
+            group.change(group.second / 9, Some(LeaveReason::LeaveGroup));
         }
         _ => {}
     });

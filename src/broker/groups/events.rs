@@ -1,9 +1,60 @@
 //! The events of membership and their log lines, the same for every kind of group.
 
+use std::fmt;
+
 use crate::api::quoted;
 
 /// Events that wait to be taken. Later ones are only logged.
 const EVENTS_MAX: usize = 1024;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::broker) enum LeaveReason {
+    LeaveGroup,
+    LastHeartbeat,
+    ConsumeEnded,
+    Disconnected,
+    Replaced,
+    StaticLeave,
+    SessionTimeout,
+    RejoinTimeout,
+    SyncTimeout,
+    RevokeTimeout,
+    AckTimeout,
+    JoinAbandoned,
+    Administrator,
+    /// The broker removed it, for a reason that says nothing about the member.
+    Evicted(Box<str>),
+}
+
+impl LeaveReason {
+    pub(in crate::broker) fn is_voluntary(&self) -> bool {
+        matches!(
+            self,
+            Self::LeaveGroup | Self::LastHeartbeat | Self::ConsumeEnded | Self::Disconnected
+        )
+    }
+}
+
+impl fmt::Display for LeaveReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::LeaveGroup => "it sent LeaveGroup",
+            Self::LastHeartbeat => "it sent its last heartbeat",
+            Self::ConsumeEnded => "its CONSUME ended",
+            Self::Disconnected => "its connection closed",
+            Self::Replaced => "a new member has its instance id",
+            Self::StaticLeave => "it is static, and keeps its partitions for the session timeout",
+            Self::SessionTimeout => "its session timed out",
+            Self::RejoinTimeout => "it did not rejoin within the rebalance timeout",
+            Self::SyncTimeout => "it did not sync within the rebalance timeout",
+            Self::RevokeTimeout => "it did not revoke its partitions within the rebalance timeout",
+            Self::AckTimeout => "it sent no ACK within ack_wait",
+            Self::JoinAbandoned => "it disconnected or lost its permission while it was joining",
+            Self::Administrator => "an administrator removed it",
+            Self::Evicted(reason) => reason,
+        })
+    }
+}
 
 /// A member joined or left.
 #[derive(Debug)]
@@ -11,7 +62,7 @@ pub(in crate::broker) struct MemberEvent {
     pub(in crate::broker) group: Box<[u8]>,
     pub(in crate::broker) member: String,
     pub(in crate::broker) host: Box<str>,
-    pub(in crate::broker) left_because: Option<Box<str>>,
+    pub(in crate::broker) left_because: Option<LeaveReason>,
 }
 
 #[derive(Debug, Default)]
@@ -24,15 +75,21 @@ impl Events {
         self.push(group, member.to_owned(), host, None);
     }
 
-    pub(super) fn left(&mut self, group: &[u8], member: &str, host: &str, reason: &str) {
+    pub(super) fn left(&mut self, group: &[u8], member: &str, host: &str, reason: LeaveReason) {
         let (name, id) = (quoted(group), quoted(member.as_bytes()));
         log::info!("group={name} member={id} left: {reason}");
         self.push(group, member.to_owned(), host, Some(reason));
     }
 
-    fn push(&mut self, group: &[u8], member: String, host: &str, reason: Option<&str>) {
+    fn push(
+        &mut self,
+        group: &[u8],
+        member: String,
+        host: &str,
+        left_because: Option<LeaveReason>,
+    ) {
         if self.0.len() < EVENTS_MAX {
-            let (group, host, left_because) = (group.into(), host.into(), reason.map(Into::into));
+            let (group, host) = (group.into(), host.into());
             self.0.push(MemberEvent {
                 group,
                 member,

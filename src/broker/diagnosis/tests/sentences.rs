@@ -6,6 +6,7 @@ use super::{Cause, Diagnosis, Group, fetch};
 use crate::api::{ConnectionId, GroupKind};
 use crate::broker::diagnosis::facts::{Member, Presence};
 use crate::broker::diagnosis::positions::Start;
+use crate::broker::groups::events::LeaveReason;
 use crate::broker::groups::view::MemberSession;
 
 /// A consumer joins and leaves every ten seconds, and commits nothing.
@@ -13,7 +14,7 @@ fn restart_repeatedly(group: &mut Group) -> Diagnosis {
     group.produce(70);
     group.is_named(Cause::RebalanceLoop, |group| match group.second % 10 {
         1 => group.change(group.second / 10, None),
-        9 => group.change(group.second / 10, Some("it sent LeaveGroup")),
+        9 => group.change(group.second / 10, Some(LeaveReason::LeaveGroup)),
         _ => {}
     })
 }

@@ -15,7 +15,7 @@ use crate::api::{
     ConnectionId, DescribedMember, GroupDescription, GroupFault, GroupKind, GroupMember,
     GroupState, GroupSummary, JoinRefusal, Joined, JoinedMember, MemberAnswer, Membership,
 };
-use crate::broker::groups::events;
+use crate::broker::groups::events::{self, LeaveReason};
 use crate::broker::groups::view::{AnyView, GroupView, MemberSession, owner_name};
 use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
@@ -133,7 +133,7 @@ impl Group {
     }
 
     /// Takes a member out; a request of its that is parked is answered.
-    pub(super) fn remove(&mut self, id: &str, reason: &str) {
+    pub(super) fn remove(&mut self, id: &str, reason: LeaveReason) {
         let Some(mut member) = self.members.take(id) else {
             return;
         };
@@ -158,7 +158,7 @@ impl Group {
         };
         let keeps_place = member.instance.is_some() || member.reads_while_joining();
         if member.is_new || member.is_joining() && !keeps_place {
-            let reason = "it disconnected or lost its permission while it was joining";
+            let reason = LeaveReason::JoinAbandoned;
             self.remove(id, reason);
             // Its request needs no response.
             self.answers.clear();
@@ -208,7 +208,7 @@ impl Group {
         // One with an instance name keeps its place until its session is over.
         let is_late = |member: &Member| !member.is_joining() && member.instance.is_none();
         for id in self.members.ids(is_late) {
-            self.remove(&id, "it did not rejoin within the rebalance timeout");
+            self.remove(&id, LeaveReason::RejoinTimeout);
         }
         if self.members.is_empty() {
             self.state = GroupState::Empty;
@@ -293,16 +293,16 @@ impl Group {
     pub(super) fn expire(&mut self, mono: Duration) -> bool {
         let mut lost = self.members.expired(mono);
         lost.retain(|id| !self.members.remove_pending(id));
-        let mut reason = "its session timed out";
+        let mut reason = LeaveReason::SessionTimeout;
         if lost.is_empty()
             && self.state != GroupState::Joining
             && self.joining_until.take_if(|until| *until <= mono).is_some()
         {
             lost = self.members.ids(|member| !member.has_synced);
-            reason = "it did not sync within the rebalance timeout";
+            reason = LeaveReason::SyncTimeout;
         }
         for id in &lost {
-            self.remove(id, reason);
+            self.remove(id, reason.clone());
         }
         !lost.is_empty()
     }

@@ -13,6 +13,7 @@ use crate::api::{
     ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
 };
 use crate::broker::groups::NAME_BYTES_MAX;
+use crate::broker::groups::events::LeaveReason;
 
 /// Estimated overhead of an assigned partition.
 const ENTRY_BYTES: usize = 64;
@@ -309,12 +310,8 @@ impl Group {
         let host = Rc::clone(&member.host);
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
-        self.events.left(
-            self.name.as_bytes(),
-            before,
-            &host,
-            "a new member has its instance id",
-        );
+        self.events
+            .left(self.name.as_bytes(), before, &host, LeaveReason::Replaced);
         self.events.joined(self.name.as_bytes(), id, join.host);
         let was_leader = self.leader == *before;
         if was_leader {

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::events::Events;
+use super::events::{Events, LeaveReason};
 use super::metadata::Changes;
 use super::names_from;
 use crate::api::limits::{CLASSIC_GROUP_BYTES, CLASSIC_MEMBERS, LimitUsage};
@@ -155,7 +155,7 @@ impl Classic {
                 .ok_or(GroupFault::UnknownMember)?;
             if !group.members.remove_pending(id) {
                 let id = group.resolve(id, instance)?;
-                group.remove(&id, "it sent LeaveGroup");
+                group.remove(&id, LeaveReason::LeaveGroup);
                 has_left = true;
             }
             Ok(())
@@ -181,7 +181,7 @@ impl Classic {
         if let Some(group) = self.groups.get_mut(name)
             && let Ok(id) = group.resolve(id, None)
         {
-            group.remove(&id, reason);
+            group.remove(&id, LeaveReason::Evicted(reason.into()));
             self.go_on(name, true, false, mono);
         }
     }

@@ -10,6 +10,7 @@ use super::Classic;
 use super::group::{Group, GroupRecord};
 use super::members::Member;
 use crate::api::GroupState;
+use crate::broker::groups::events::LeaveReason;
 use crate::broker::groups::metadata::{Changes, Replayed};
 
 pub(in crate::broker) const MEMBER_TAG: &str = "classic";
@@ -173,7 +174,7 @@ impl Classic {
     pub(in crate::broker) fn evict(&mut self, name: &str, reason: &str, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
             for id in group.members.ids(|_| true) {
-                group.remove(&id, reason);
+                group.remove(&id, LeaveReason::Evicted(reason.into()));
             }
             self.go_on(name, true, false, mono);
         }

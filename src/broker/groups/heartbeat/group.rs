@@ -11,7 +11,7 @@ use crate::api::{
 };
 use crate::broker::groups::classic::consumer_protocol::CONSUMER;
 use crate::broker::groups::configs::GroupConfigs;
-use crate::broker::groups::events;
+use crate::broker::groups::events::{self, LeaveReason};
 use crate::broker::groups::ownership::{Assignor, Ownership, Topics};
 use crate::broker::groups::view::{AnyView, GroupView, MemberSession, owner_name};
 use crate::ordered::CollectTree;
@@ -53,7 +53,7 @@ impl Member {
         mono + Duration::from_millis(self.profile.rebalance_timeout_ms.into())
     }
 
-    fn note_left(&self, group: &str, reason: &str, shared: &mut Shared) {
+    fn note_left(&self, group: &str, reason: LeaveReason, shared: &mut Shared) {
         let (id, host) = (&self.id, &self.profile.host);
         shared.events.left(group.as_bytes(), id, host, reason);
     }
@@ -263,7 +263,7 @@ impl Group {
     pub(super) fn remove(
         &mut self,
         key: MemberKey,
-        reason: &str,
+        reason: LeaveReason,
         shared: &mut Shared,
         mono: Duration,
     ) {
@@ -290,7 +290,7 @@ impl Group {
     pub(super) fn suspend(&mut self, key: MemberKey, shared: &mut Shared) {
         self.confirm_revocation(key, Some(&PartitionSet::new()));
         if let Some(member) = self.members.get_mut(&key) {
-            let reason = "it is static, and keeps its partitions for the session timeout";
+            let reason = LeaveReason::StaticLeave;
             member.note_left(&self.name, reason, shared);
             member.epoch = Heartbeat::LEAVE_STATIC;
             member.is_stored = false;

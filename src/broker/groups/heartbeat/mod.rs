@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::configs::GroupConfigs;
+use super::events::LeaveReason;
 use super::metadata::Changes;
 use super::{events, names_from};
 use crate::api::limits::{CONSUMER_GROUP_BYTES, LimitUsage};
@@ -91,7 +92,7 @@ impl HeartbeatGroups {
                 if has_room && group.resolved.is_some() {
                     group.resolve_topics(None, catalog);
                 }
-                group.remove(key, "it sent its last heartbeat", shared, mono);
+                group.remove(key, LeaveReason::LastHeartbeat, shared, mono);
             }
             Heartbeat::LEAVE_STATIC => group.suspend(key, shared),
             _ => {
@@ -154,13 +155,9 @@ impl HeartbeatGroups {
         if let Some(group) = self.groups.get_mut(&name) {
             let is_due = |deadline: Option<Duration>| deadline.is_some_and(|due| due <= mono);
             let reason = match group.members.get(&key) {
-                Some(member) if is_due(member.revoke_by) => {
-                    "it did not revoke its partitions within the rebalance timeout"
-                }
-                Some(member) if is_due(member.rebalance_by) => {
-                    "it did not rejoin within the rebalance timeout"
-                }
-                _ => "its session timed out",
+                Some(member) if is_due(member.revoke_by) => LeaveReason::RevokeTimeout,
+                Some(member) if is_due(member.rebalance_by) => LeaveReason::RejoinTimeout,
+                _ => LeaveReason::SessionTimeout,
             };
             group.remove(key, reason, &mut self.shared, mono);
         }
@@ -183,8 +180,8 @@ impl HeartbeatGroups {
         let group = self.groups.get_mut(name).ok_or(GroupFault::UnknownMember)?;
         let key = group.find(id, instance)?;
         let reason = match group.member(id) {
-            Some(member) if member.profile.classic.is_some() => "it sent LeaveGroup",
-            _ => "an administrator removed it",
+            Some(member) if member.profile.classic.is_some() => LeaveReason::LeaveGroup,
+            _ => LeaveReason::Administrator,
         };
         group.remove(key, reason, &mut self.shared, mono);
         Ok(())
@@ -206,7 +203,12 @@ impl HeartbeatGroups {
         if let Some(group) = self.groups.get_mut(name)
             && let Ok(key) = group.find(id, None)
         {
-            group.remove(key, reason, &mut self.shared, mono);
+            group.remove(
+                key,
+                LeaveReason::Evicted(reason.into()),
+                &mut self.shared,
+                mono,
+            );
         }
     }
 
@@ -215,7 +217,12 @@ impl HeartbeatGroups {
         while let Some(group) = self.groups.get_mut(name)
             && let Some(&key) = group.members.keys().next()
         {
-            group.remove(key, reason, &mut self.shared, mono);
+            group.remove(
+                key,
+                LeaveReason::Evicted(reason.into()),
+                &mut self.shared,
+                mono,
+            );
         }
     }
 

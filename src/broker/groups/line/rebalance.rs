@@ -12,6 +12,7 @@ use crate::api::limits::CONSUME_PARTITIONS;
 use crate::api::{AckMode, ConnectionId, Consume, ErrorCode, PartitionKey, RequestError, StartAt};
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
+use crate::broker::groups::events::LeaveReason;
 use crate::broker::groups::ownership::Assignor;
 use crate::broker::groups::{Groups, Leave, Member, Part, SubscriptionId, events};
 
@@ -86,9 +87,9 @@ impl Groups {
         let subscription = self.subscriptions.get_mut(id.0)?;
         subscription.members.retain(|other| *other != connection);
         let reason = match how {
-            Leave::Stopped => "its CONSUME ended",
-            Leave::Gone => "its connection closed",
-            Leave::TimedOut => "it sent no ACK within ack_wait",
+            Leave::Stopped => LeaveReason::ConsumeEnded,
+            Leave::Gone => LeaveReason::Disconnected,
+            Leave::TimedOut => LeaveReason::AckTimeout,
         };
         self.events
             .left(&subscription.group, &member.name, member.host(), reason);
