@@ -2,3 +2,15 @@
 
 /// Distinguishes an offline partition from other `STORAGE` errors.
 pub(crate) const OFFLINE: &str = "the partition is offline until a restart";
+
+/// Begins the `NOT_ASSIGNED` error of an ACK, after which the CONSUME continues.
+pub(crate) const OF_PARTITION: &str = "partition ";
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_words_that_released_clients_search_for_are_unchanged() {
+        assert_eq!(super::OFFLINE, "the partition is offline until a restart");
+        assert_eq!(super::OF_PARTITION, "partition ");
+    }
+}

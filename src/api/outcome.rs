@@ -8,7 +8,7 @@ use std::fmt::{Display, Write as _};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::quoted;
+use super::{ResourceType, quoted};
 
 /// A response reports at most so many different errors.
 const FAILURES_MAX: usize = 16;
@@ -117,7 +117,7 @@ pub(crate) struct Exchange {
     /// Empty if the request failed in a later step than its first, or began before the trace.
     pub(crate) request: Summary,
     pub(crate) response: Summary,
-    pub(crate) denials: Vec<String>,
+    pub(crate) denials: Vec<Denial>,
     pub(crate) limit: Option<ReachedLimit>,
     pub(crate) started: Option<Duration>,
     /// If an earlier request writes its responses, their positions in that output.
@@ -143,6 +143,14 @@ impl ReachedLimit {
     }
 }
 
+/// A login or a permission that was denied.
+#[derive(Debug)]
+pub(crate) struct Denial {
+    /// The type and name of the resource. `None` for a login.
+    pub(crate) resource: Option<(ResourceType, String)>,
+    pub(crate) reason: String,
+}
+
 /// The hit of a fault rule.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InjectedFault {
@@ -156,7 +164,7 @@ pub(crate) struct InjectedFault {
 pub(crate) struct Notes {
     pub(crate) response: Summary,
     /// Why logins or permissions were denied, with advice that only operators may see.
-    pub(crate) denials: Vec<String>,
+    pub(crate) denials: Vec<Denial>,
     pub(crate) limit: Option<ReachedLimit>,
     pub(crate) fault: Option<InjectedFault>,
 }
@@ -187,10 +195,15 @@ pub(crate) fn note_failure(error: &str, message: &str) {
     note(|notes| notes.response.add_failure(Failure::new(error, message)));
 }
 
-pub(crate) fn note_denial(reason: &str) {
+pub(crate) fn note_denial(resource: Option<(ResourceType, &[u8])>, reason: &str) {
     note(|notes| {
-        if notes.denials.len() < FAILURES_MAX && notes.denials.iter().all(|known| known != reason) {
-            notes.denials.push(reason.to_owned());
+        if notes.denials.len() < FAILURES_MAX
+            && notes.denials.iter().all(|known| known.reason != reason)
+        {
+            notes.denials.push(Denial {
+                resource: resource.map(|(kind, bytes)| (kind, name(bytes))),
+                reason: reason.to_owned(),
+            });
         }
     });
 }

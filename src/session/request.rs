@@ -123,6 +123,8 @@ pub(super) struct Profile {
     pub(super) shares_flush: bool,
     /// Whether its response may be sent before the turn's flush: it changes no stored state, and shows only what is published.
     pub(super) is_independent: bool,
+    /// Whether it only looks something up or deletes it, so that "not found" is no refusal.
+    pub(super) is_lookup: bool,
     pub(super) growth: Growth,
     /// The quota that it waits for. A write is charged its own size, a read that of its response.
     pub(super) quota: Option<Direction>,
@@ -145,6 +147,7 @@ impl Profile {
             counted_as,
             shares_flush: false,
             is_independent: false,
+            is_lookup: false,
             growth,
             quota: None,
         }
@@ -160,6 +163,13 @@ impl Profile {
     pub(super) const fn independent(self) -> Self {
         Self {
             is_independent: true,
+            ..self
+        }
+    }
+
+    pub(super) const fn lookup(self) -> Self {
+        Self {
+            is_lookup: true,
             ..self
         }
     }

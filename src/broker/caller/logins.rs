@@ -112,12 +112,14 @@ impl<F: Fs> Caller<'_, F> {
         );
         // `topic_name` has logged the refusal of a hidden topic.
         if resource != Resource::Topic(HIDDEN_TOPIC.as_bytes()) {
-            self.log_refusal(|| {
-                let broker = self.general();
+            let broker = self.general();
+            broker.security.log_refusal(self.now().mono, || {
                 let exists = broker.store.partition_count(resource.name()).is_some();
                 let policy = &broker.security.policy;
                 let advice = policy.advice(peer, operation, self.classify(resource), exists);
-                format!("is refused: {message}{advice}")
+                let reason = format!("{message}{advice}");
+                outcome::note_denial(Some((kind, resource.name())), &reason);
+                format!("peer={} is refused: {reason}", self.identity().host())
             });
         }
         match principal {
@@ -134,10 +136,7 @@ impl<F: Fs> Caller<'_, F> {
     fn log_refusal(&self, what: impl FnOnce() -> String) {
         self.general().security.log_refusal(self.now().mono, || {
             let what = what();
-            match what.strip_prefix("is refused: ") {
-                Some(reason) => outcome::note_denial(reason),
-                None => outcome::note_denial(&format!("the client {what}")),
-            }
+            outcome::note_denial(None, &format!("the client {what}"));
             format!("peer={} {what}", self.identity().host())
         });
     }
@@ -242,13 +241,16 @@ impl<F: Fs> Caller<'_, F> {
                 logins.pending.remove(&connection);
                 broker.add_errors(1);
                 // An unknown name may be a password in the wrong field.
-                outcome::note_denial(&match broker.security.policy.principal(user) {
-                    Some(_) => format!(
-                        "the password of {} is wrong, or not set for this mechanism or listener",
-                        quoted(user)
-                    ),
-                    None => "the user is unknown, or the login is malformed".to_owned(),
-                });
+                outcome::note_denial(
+                    None,
+                    &match broker.security.policy.principal(user) {
+                        Some(_) => format!(
+                            "the password of {} is wrong, or not set for this mechanism or listener",
+                            quoted(user)
+                        ),
+                        None => "the user is unknown, or the login is malformed".to_owned(),
+                    },
+                );
                 Poll::Ready(Err(RequestError::new(
                     Code::AuthFailed,
                     "authentication failed: wrong user name or password",
@@ -299,7 +301,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Fails a login at once, for a reason other than its password.
     pub(crate) fn refuse_login(&mut self, reason: &str) -> RequestError {
         let (address, now) = (self.identity().address, self.now().mono);
-        outcome::note_denial(reason);
+        outcome::note_denial(None, reason);
         let line = format!("peer={} failed to log in: {reason}", self.identity().host());
         self.own_state()
             .security

@@ -1,6 +1,7 @@
 //! CONSUME, ACK and COMMIT, and the events that a consumer is sent.
 
 use super::Coordinator;
+use crate::api::messages::OF_PARTITION;
 use crate::api::{
     CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec, RequestError,
     Response, StartAt, TailEvent, Target, invalid_request,
@@ -124,7 +125,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let member = self.groups.member(connection);
         let Some(subscription) = member.map(|member| member.subscription) else {
             return Err(not_assigned(format!(
-                "partition {partition} is not assigned to this connection: it is not consuming"
+                "{OF_PARTITION}{partition} is not assigned to this connection: it is not consuming"
             )));
         };
         self.store.check_state_logs()?;
@@ -144,7 +145,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 let member = self.groups.member(connection);
                 let has = member.map_or_else(String::new, Member::numbers);
                 return Err(not_assigned(format!(
-                    "partition {partition} is not assigned to this connection; it has {has}"
+                    "{OF_PARTITION}{partition} is not assigned to this connection; it has {has}"
                 )));
             }
             // The offset is committed already, so nothing has to be written.

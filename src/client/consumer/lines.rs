@@ -11,6 +11,7 @@ use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::api::ErrorCode;
+use crate::api::messages::OF_PARTITION;
 use crate::record::Record;
 
 use super::super::words::number_of;
@@ -100,7 +101,7 @@ fn text(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
 /// Whether an ACK was refused for the sake of its partition, and the CONSUME goes on.
 pub(super) fn is_of_a_partition(error: &Error) -> bool {
     matches!(error, Error::Refused(refusal)
-        if refusal.is(ErrorCode::NotAssigned) && refusal.message.starts_with("partition "))
+        if refusal.is(ErrorCode::NotAssigned) && refusal.message.starts_with(OF_PARTITION))
 }
 
 /// Whether an ERR, while ACKs are not answered yet, answers one of them; any other ends the CONSUME.

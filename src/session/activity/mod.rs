@@ -2,7 +2,7 @@
 //!
 //! A protocol only summarizes its requests and responses. The resulting [`Exchange`] feeds both the broker's list of refusals and the traces.
 
-mod advice;
+mod errors;
 mod refusals;
 mod trace;
 
@@ -111,7 +111,12 @@ fn publish<F: Fs, P: Protocol>(mut exchange: Exchange, context: &mut Context<'_,
     request
         .client
         .get_or_insert_with(|| context.client.quota_id().to_owned());
-    refusals::record(P::NAME, &exchange, &mut context.caller);
+    refusals::record(
+        P::NAME,
+        &exchange,
+        context.profile.is_lookup,
+        &mut context.caller,
+    );
     let identity = context.caller.identity();
     context
         .shared
@@ -125,7 +130,7 @@ impl<F: Fs> Session<F> {
     pub(crate) fn list_refusal(&mut self, error: &str, reason: &str, gate: &mut Gate<'_, F>) {
         let caller = &mut gate.caller(&mut self.identity);
         let subject = caller.subject("tcp", "connection", error);
-        let fix = advice::of(error).1;
+        let fix = errors::find(error).fix;
         caller.add_refusal(subject, RefusalKind::Internal, |_| {
             [reason.to_owned(), fix.to_owned()]
         });

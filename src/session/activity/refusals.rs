@@ -1,50 +1,27 @@
 //! Decides which errors are refusals, and explains them.
 
-use crate::api::counted;
-use crate::api::outcome::{Exchange, Failure, Summary, Word};
+use crate::api::outcome::{Denial, Exchange, Failure, Summary, Word};
+use crate::api::{ResourceType, counted};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Refusal, RefusalKind, Subject};
 use crate::fs::Fs;
 use crate::json;
 use crate::session::target;
 
-use super::advice::{self, is_one_of};
-
-/// Errors that healthy clients get and handle.
-const NORMAL: &str = "MEMBER_ID_REQUIRED REBALANCE_IN_PROGRESS ILLEGAL_GENERATION STALE_MEMBER_EPOCH NOT_ASSIGNED \
-    UNSTABLE_OFFSET_COMMIT CONCURRENT_TRANSACTIONS OPERATION_NOT_ATTEMPTED REQUEST_TIMED_OUT \
-    FETCH_SESSION_ID_NOT_FOUND INVALID_FETCH_SESSION_EPOCH FETCH_SESSION_TOPIC_ID_ERROR SHARE_SESSION_NOT_FOUND INVALID_SHARE_SESSION_EPOCH \
-    LEADER_NOT_AVAILABLE FENCED_LEADER_EPOCH TOPIC_ALREADY_EXISTS TOPIC_EXISTS ELECTION_NOT_NEEDED NO_REASSIGNMENT_IN_PROGRESS \
-    UNKNOWN_GROUP 40408 40409";
-
-/// Errors that are an answer if the client only looks something up or deletes it.
-const ABSENT: &str = "UNKNOWN_TOPIC_OR_PARTITION UNKNOWN_TOPIC UNKNOWN_TOPIC_ID GROUP_ID_NOT_FOUND TRANSACTIONAL_ID_NOT_FOUND \
-    RESOURCE_NOT_FOUND SECURITY_DISABLED NOT_FOUND 404 40401 40402 40403 40404 40406";
-
-/// See [`RefusalKind::Internal`].
-const DENIALS: &str = "NOT_AUTHORIZED TOPIC_AUTHORIZATION_FAILED GROUP_AUTHORIZATION_FAILED CLUSTER_AUTHORIZATION_FAILED \
-    TRANSACTIONAL_ID_AUTHORIZATION_FAILED AUTH_REQUIRED AUTH_FAILED SASL_AUTHENTICATION_FAILED UNSUPPORTED_SASL_MECHANISM TLS_REQUIRED";
-const STORAGE: &str = "KAFKA_STORAGE_ERROR STORAGE DISK_FULL READ_ONLY CORRUPT COORDINATOR_NOT_AVAILABLE NOT_ENOUGH_REPLICAS";
-
-/// Errors of the text protocol and of HTTP whose messages are shown. The others can quote any part of a request.
-const SAFE_MESSAGES: &str = "MESSAGE_TOO_LARGE LINE_TOO_LONG TOO_LARGE UNKNOWN_PARTITION AMBIGUOUS_PARTITION OFFSET_OUT_OF_RANGE \
-    INVALID_TIMESTAMP INVALID_RECORD TOO_MANY_CONNECTIONS METHOD_NOT_ALLOWED GROUP_ACTIVE BUSY DISK_FULL READ_ONLY 40301 40901 42205 42206";
-
-/// Errors whose cause shows in the request's own settings.
-const WITH_REQUEST: &str = "INCONSISTENT_GROUP_PROTOCOL INVALID_SESSION_TIMEOUT FENCED_INSTANCE_ID UNRELEASED_INSTANCE_ID \
-    INVALID_TRANSACTION_TIMEOUT";
+use super::errors::{self, Class};
 
 /// Adds the errors of a response to the list, except those of normal operation.
 pub(super) fn record<F: Fs>(
     protocol: &'static str,
     exchange: &Exchange,
+    is_lookup: bool,
     caller: &mut Caller<'_, F>,
 ) {
     let request = &exchange.request;
     for failure in &exchange.response.failures {
         let error = &*failure.error;
         let injected = exchange.fault.filter(|fault| fault.error == Some(error));
-        if injected.is_none() && is_normal(request, error) {
+        if injected.is_none() && is_normal(request, error, is_lookup) {
             continue;
         }
         // A Kafka response names the topic itself, if the error concerns one.
@@ -64,12 +41,13 @@ pub(super) fn record<F: Fs>(
             continue;
         }
         let missing = topic.filter(|topic| {
-            is_one_of(error, "UNKNOWN_TOPIC_OR_PARTITION UNKNOWN_TOPIC")
+            matches!(error, "UNKNOWN_TOPIC_OR_PARTITION" | "UNKNOWN_TOPIC")
                 && caller.partition_count(topic.as_bytes()).is_none()
         });
-        let kind = if is_one_of(error, DENIALS) || is_one_of(error, STORAGE) {
+        let row = errors::find(error);
+        let kind = if matches!(row.class, Class::Denial | Class::Storage) {
             RefusalKind::Internal
-        } else if missing.is_some() || is_one_of(error, "40401 40402 40403") {
+        } else if missing.is_some() || matches!(error, "40401" | "40402" | "40403") {
             RefusalKind::Missing
         } else {
             RefusalKind::Plain
@@ -81,11 +59,10 @@ pub(super) fn record<F: Fs>(
             if let Some(topic) = missing {
                 return explain_missing(topic, caller);
             }
-            let (general, fix) = advice::of(error);
             let denial = denial(exchange, failure);
             let reason = denial
                 .or(safe_message(protocol, failure))
-                .unwrap_or(general);
+                .unwrap_or(row.reason);
             let reason = match facts(request, failure, caller) {
                 Some(facts) => format!("{reason} ({facts})"),
                 None => reason.to_owned(),
@@ -93,7 +70,7 @@ pub(super) fn record<F: Fs>(
             let name = topic.filter(|topic| is_plain_name(topic));
             [
                 reason,
-                fix.replace("NAME", name.map_or("NAME", |name| name)),
+                row.fix.replace("NAME", name.map_or("NAME", |name| name)),
             ]
         });
     }
@@ -101,41 +78,28 @@ pub(super) fn record<F: Fs>(
 
 /// Why the broker denied what this failure concerns.
 fn denial<'e>(exchange: &'e Exchange, failure: &Failure) -> Option<&'e str> {
-    let resource = match (&*failure.error, &failure.topic) {
+    if errors::find(&failure.error).class != Class::Denial {
+        return None;
+    }
+    let concerns = |denial: &&Denial| match (&*failure.error, &failure.topic) {
         ("TOPIC_AUTHORIZATION_FAILED", Some(topic)) if is_plain_name(topic) => {
-            format!(" on topic {topic}")
+            matches!(&denial.resource, Some((ResourceType::Topic, name)) if name == topic)
         }
-        ("GROUP_AUTHORIZATION_FAILED", _) => " on group ".to_owned(),
-        (error, _) if is_one_of(error, DENIALS) => String::new(),
-        _ => return None,
+        ("GROUP_AUTHORIZATION_FAILED", _) => {
+            matches!(denial.resource, Some((ResourceType::Group, _)))
+        }
+        _ => true,
     };
-    let mut denials = exchange.denials.iter().map(String::as_str);
-    denials.find(|denial| denial.contains(&resource))
+    Some(&exchange.denials.iter().find(concerns)?.reason)
 }
 
-fn is_normal(request: &Summary, error: &str) -> bool {
-    let api = &*request.api;
+fn is_normal(request: &Summary, error: &str, is_lookup: bool) -> bool {
+    let (api, class) = (&*request.api, errors::find(error).class);
     // The page shows its errors itself, and a browser first asks without a password.
     let is_browser = request.client.as_deref() == Some("Mozilla");
-    // Serializers cannot work without these.
-    let needs_schema = api.starts_with("GET /schemas/") || api.ends_with("/versions/latest");
-    let lookups = [
-        "Describe",
-        "Delete",
-        "DESCRIBE",
-        "DELETE",
-        "GET ",
-        "HEAD ",
-        "/compatibility",
-    ];
-    let is_lookup = lookups.iter().any(|word| api.contains(word)) && !needs_schema;
-    is_one_of(error, NORMAL)
-        || is_one_of(error, ABSENT) && is_lookup
-        || is_browser
-            && !is_one_of(
-                error,
-                "AUTH_FAILED TLS_REQUIRED UNKNOWN_HOST FOREIGN_ORIGIN",
-            )
+    class == Class::Normal
+        || class == Class::Absent && is_lookup
+        || is_browser && !matches!(error, "AUTH_FAILED" | "TLS_REQUIRED" | "UNKNOWN_HOST" | "FOREIGN_ORIGIN")
         || matches!(
             (api, error),
             ("ApiVersions", "UNSUPPORTED_VERSION")
@@ -157,7 +121,7 @@ fn safe_message<'f>(protocol: &str, failure: &'f Failure) -> Option<&'f str> {
         "INVALID_REQUEST" if protocol == "kafka" => {
             message.split(['\'', '"', '=']).next()?.trim_end()
         }
-        error if protocol == "kafka" || is_one_of(error, SAFE_MESSAGES) => message,
+        error if protocol == "kafka" || errors::find(error).has_safe_message => message,
         _ => return None,
     };
     Some(message).filter(|message| !message.is_empty())
@@ -185,14 +149,14 @@ fn client_settings(detail: &str) -> String {
         session.timeout.ms max.poll.interval.ms transaction.timeout.ms";
     let words = detail.split(' ').filter(|word| {
         word.split_once('=')
-            .is_some_and(|(label, _)| is_one_of(label, LABELS))
+            .is_some_and(|(label, _)| LABELS.split(' ').any(|known| known == label))
     });
     words.collect::<Vec<_>>().join(" ")
 }
 
 /// The figures that a Kafka response omits.
 fn facts<F: Fs>(request: &Summary, failure: &Failure, caller: &Caller<'_, F>) -> Option<String> {
-    if is_one_of(&failure.error, WITH_REQUEST) && !request.detail.is_empty() {
+    if errors::find(&failure.error).class == Class::ClientSetting && !request.detail.is_empty() {
         let group = request.group.as_ref().filter(|group| {
             failure.error == "INCONSISTENT_GROUP_PROTOCOL"
                 && caller.may(Operation::Describe, Resource::Group(group.as_bytes()))
@@ -265,8 +229,8 @@ mod tests {
             api: "QUEUE".to_owned(),
             ..super::Summary::default()
         };
-        assert!(super::is_normal(&request, "BAD_ARGUMENT"));
-        assert!(!super::is_normal(&request, "NOT_AUTHORIZED"));
+        assert!(super::is_normal(&request, "BAD_ARGUMENT", false));
+        assert!(!super::is_normal(&request, "NOT_AUTHORIZED", false));
     }
 
     #[test]

@@ -12,8 +12,6 @@ use crate::clock::{Clock, stopwatch};
 use crate::fs::Fs;
 use crate::json;
 
-use super::advice::is_one_of;
-
 const TRACES_MAX: usize = 4;
 const RING_LINES: usize = 4096;
 const LINE_BYTES_MAX: usize = 1024;
@@ -170,7 +168,7 @@ fn is_idle(
         ..
     }: &Exchange,
 ) -> bool {
-    let is_poll = is_one_of(&request.api, POLLS)
+    let is_poll = POLLS.split(' ').any(|api| api == request.api)
         || matches!(&*request.api, "GET /health" | "GET /metrics")
         || request.api.starts_with("GET ") && request.client.as_deref() == Some("Mozilla");
     let has_data = request.has_data || response.has_data;

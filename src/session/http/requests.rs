@@ -85,7 +85,10 @@ impl Protocol for Client {
             Ok(Some(size)) => {
                 work::charge(size);
                 Some(Decoded {
-                    profile: profile(method, &path),
+                    profile: Profile {
+                        is_lookup: is_lookup(method, &path),
+                        ..profile(method, &path)
+                    },
                     request: Incoming::Request(method, target, body.content(input)),
                     size,
                     call,
@@ -213,6 +216,15 @@ fn preload<F: Fs>(input: &Input<'_>, caller: &mut Caller<'_, F>, budget: Budget)
             Ok(OffsetSpec::Time(time)) => caller.preload(&api::Request::At(target, time), budget),
             _ => true,
         })
+}
+
+fn is_lookup(method: Method, path: &[&[u8]]) -> bool {
+    match (method, path) {
+        // Serializers cannot work without these.
+        (Method::Get, [b"schemas", _, ..]) | (_, [.., b"versions", b"latest"]) => false,
+        (Method::Get | Method::Delete, _) => true,
+        _ => path.iter().any(|segment| *segment == b"compatibility"),
+    }
 }
 
 /// Records and schemas count against a quota. Responses that are not named here are short, or are sent in chunks.

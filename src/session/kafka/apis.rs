@@ -43,15 +43,15 @@ table! {
     Fetch => fetch::fetch, READ.independent().with_quota(Direction::Consume);
     ListOffsets => list_offsets::list_offsets, SMALL.independent();
     OffsetForLeaderEpoch => list_offsets::leader_epochs, SMALL;
-    DeleteRecords => topics::delete_records, CHANGES;
+    DeleteRecords => topics::delete_records, CHANGES.lookup();
 
     // Topics and configs
     Metadata => topics::metadata, LISTING;
-    DescribeTopicPartitions => topics::describe_in_pages, LISTING;
+    DescribeTopicPartitions => topics::describe_in_pages, LISTING.lookup();
     CreateTopics => making::create_topics, CHANGES;
     CreatePartitions => making::create_partitions, CHANGES;
-    DeleteTopics => topics::delete_topics, CHANGES;
-    DescribeConfigs => configs::describe_configs, LISTING;
+    DeleteTopics => topics::delete_topics, CHANGES.lookup();
+    DescribeConfigs => configs::describe_configs, LISTING.lookup();
     ListConfigResources => configs::list_resources, LISTING;
     AlterConfigs => configs::alter_configs, CHANGES;
     IncrementalAlterConfigs => configs::change_configs, CHANGES;
@@ -59,9 +59,9 @@ table! {
     // The cluster
     ApiVersions => cluster::api_versions, SMALL.independent();
     FindCoordinator => cluster::find_coordinator, LISTING;
-    DescribeCluster => cluster::describe_cluster, LISTING;
-    DescribeLogDirs => cluster::describe_log_dirs, LISTING;
-    DescribeQuorum => cluster::describe_quorum, LISTING;
+    DescribeCluster => cluster::describe_cluster, LISTING.lookup();
+    DescribeLogDirs => cluster::describe_log_dirs, LISTING.lookup();
+    DescribeQuorum => cluster::describe_quorum, LISTING.lookup();
     AlterPartitionReassignments => cluster::alter_reassignments, CHANGES;
     ListPartitionReassignments => cluster::list_reassignments, LISTING;
     ElectLeaders => cluster::elect_leaders, CHANGES;
@@ -71,23 +71,23 @@ table! {
     SyncGroup => groups::sync_group, SMALL;
     Heartbeat => groups::heartbeat, SMALL;
     LeaveGroup => groups::leave_group, SMALL;
-    DescribeGroups => groups::describe_groups, LISTING;
+    DescribeGroups => groups::describe_groups, LISTING.lookup();
     ListGroups => groups::list_groups, LISTING;
-    DeleteGroups => groups::delete_groups, CHANGES;
+    DeleteGroups => groups::delete_groups, CHANGES.lookup();
     ConsumerGroupHeartbeat => consumer_groups::heartbeat, SMALL;
-    ConsumerGroupDescribe => consumer_groups::describe, LISTING;
+    ConsumerGroupDescribe => consumer_groups::describe, LISTING.lookup();
     OffsetCommit => offsets::commit, COMMIT.sharing_flush();
     OffsetFetch => offsets::offset_fetch, LISTING;
-    OffsetDelete => offsets::offset_delete, CHANGES;
+    OffsetDelete => offsets::offset_delete, CHANGES.lookup();
 
     // Share groups
     ShareGroupHeartbeat => share_groups::heartbeat, SMALL;
-    ShareGroupDescribe => share_groups::describe, LISTING;
+    ShareGroupDescribe => share_groups::describe, LISTING.lookup();
     ShareFetch => share_fetch::share_fetch, READ.with_quota(Direction::Consume);
     ShareAcknowledge => share_fetch::share_acknowledge, READ;
-    DescribeShareGroupOffsets => share_groups::describe_offsets, LISTING;
+    DescribeShareGroupOffsets => share_groups::describe_offsets, LISTING.lookup();
     AlterShareGroupOffsets => share_groups::alter_offsets, CHANGES;
-    DeleteShareGroupOffsets => share_groups::delete_offsets, CHANGES;
+    DeleteShareGroupOffsets => share_groups::delete_offsets, CHANGES.lookup();
 
     // Transactions
     InitProducerId => transactions::init_producer_id, COMMIT;
@@ -95,18 +95,18 @@ table! {
     AddOffsetsToTxn => transactions::add_offsets, COMMIT;
     TxnOffsetCommit => transactions::commit_offsets, COMMIT;
     EndTxn => transactions::end, COMMIT;
-    DescribeProducers => transaction_admin::producers, LISTING;
-    DescribeTransactions => transaction_admin::describe, LISTING;
+    DescribeProducers => transaction_admin::producers, LISTING.lookup();
+    DescribeTransactions => transaction_admin::describe, LISTING.lookup();
     ListTransactions => transaction_admin::list, LISTING;
 
     // Security
     SaslHandshake => sasl::serve, SMALL;
     SaslAuthenticate => sasl::serve, SMALL;
-    DescribeAcls => acls::describe, LISTING;
+    DescribeAcls => acls::describe, LISTING.lookup();
     CreateAcls => acls::create, CHANGES;
-    DeleteAcls => acls::delete, CHANGES;
-    DescribeUserScramCredentials => users::describe, LISTING;
+    DeleteAcls => acls::delete, CHANGES.lookup();
+    DescribeUserScramCredentials => users::describe, LISTING.lookup();
     AlterUserScramCredentials => users::alter, CHANGES;
-    DescribeClientQuotas => quotas::describe, LISTING;
+    DescribeClientQuotas => quotas::describe, LISTING.lookup();
     AlterClientQuotas => quotas::alter, CHANGES;
 }

@@ -103,7 +103,6 @@ impl Client {
             LineRequest::Api(Request::Explain(..)) | LineRequest::Take(_) => read,
             LineRequest::Api(
                 Request::Topics
-                | Request::Describe(_)
                 | Request::Segments(_)
                 | Request::Offsets(_)
                 | Request::Committed { .. },
@@ -117,6 +116,8 @@ impl Client {
             | LineRequest::Queue(..)
             | LineRequest::Security("")
             | LineRequest::Txn(TxnRequest::List) => other(Growth::Contents),
+            LineRequest::Api(Request::Describe(_)) => other(Growth::Contents).lookup(),
+            LineRequest::Api(Request::Delete(_)) => other(Growth::Bounded).lookup(),
             _ => other(Growth::Bounded),
         }
     }
