@@ -35,6 +35,7 @@ Examples:
   mini-broker groups reset billing --topic orders --to-earliest --dry-run
   mini-broker groups reset billing --topic orders --to-time 2026-01-31T00:00:00Z
   mini-broker groups reset billing --all-topics --shift-by -100
+  mini-broker groups reset billing --topic orders/0 --skip
   mini-broker groups delete billing --if-exists";
 
 #[derive(Debug, Subcommand)]
@@ -129,6 +130,9 @@ struct To {
     /// Shift by this many offsets, back if negative; stops at the ends of the log
     #[arg(long = "shift-by", value_name = "N", allow_negative_numbers = true)]
     shift: Option<i64>,
+    /// Skip the next record of one partition, and also print its offset; the group never gets it
+    #[arg(long, conflicts_with = "all_topics")]
+    skip: bool,
 }
 
 impl To {
@@ -302,6 +306,7 @@ struct Move {
     partition: u32,
     from: Option<i64>,
     to: i64,
+    skipped_record: Option<i64>,
 }
 
 impl Reset {
@@ -321,12 +326,14 @@ impl Reset {
             if !self.dry_run {
                 admin.reset(&self.group, &step.topic, step.partition, step.to)?;
             }
-            rows.row(&[
+            let mut cells = vec![
                 ("topic", step.topic.as_str().into()),
                 ("partition", step.partition.into()),
                 ("from", Cell::of(step.from)),
                 ("to", step.to.into()),
-            ]);
+            ];
+            cells.extend(step.skipped_record.map(|offset| ("skipped", offset.into())));
+            rows.row(&cells);
             Ok(())
         });
         // Partitions that were reset before a failure are printed too.
@@ -348,6 +355,12 @@ impl Reset {
             result => result?,
         };
         let mut offsets = select_partition(topic, only, offsets)?;
+        if self.to.skip && offsets.len() > 1 {
+            return Err(Failure::Usage(format!(
+                "--skip needs one partition, but {topic} has {}; name it, as in --topic {topic}/0",
+                offsets.len()
+            )));
+        }
         skipped.extend(skip_offline(admin, topic, &mut offsets)?);
         let mut moves = Vec::new();
         for ends in &offsets {
@@ -363,11 +376,17 @@ impl Reset {
                 )));
             }
             let from = row.and_then(|row| row.offset);
+            let mut skipped_record = None;
             let to = match self.to.shift {
                 // Without a committed offset, a shift starts at the earliest one, as lag does.
                 Some(shift) => {
                     let to = from.unwrap_or(ends.earliest).saturating_add(shift);
                     to.min(ends.latest).max(ends.earliest)
+                }
+                None if self.to.skip => {
+                    let [record, next] = admin.peek(&self.group, topic, ends.partition)?;
+                    skipped_record = Some(record);
+                    next
                 }
                 None => admin.resolve(topic, ends.partition, self.to.offset())?,
             };
@@ -376,6 +395,7 @@ impl Reset {
                 partition: ends.partition,
                 from,
                 to,
+                skipped_record,
             });
         }
         Ok(moves)

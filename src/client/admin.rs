@@ -580,6 +580,17 @@ impl Admin {
         Ok(self.rows::<2>(line.as_bytes())?.1)
     }
 
+    /// The offset of a group's next record, and the offset that skips it.
+    pub(crate) fn peek(
+        &mut self,
+        group: &str,
+        topic: &str,
+        partition: u32,
+    ) -> Result<[i64; 2], Error> {
+        let target = format!(" {}/{partition}", topic_word(topic)?);
+        numbers(&self.ask(group_line("PEEK", group, &target))?)
+    }
+
     /// The explanation of a topic, as JSON.
     pub(crate) fn inspect(&mut self, topic: &str) -> Result<Vec<u8>, Error> {
         let line = format!("INSPECT {}", topic_word(topic)?);

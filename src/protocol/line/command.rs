@@ -28,6 +28,8 @@ pub(crate) enum LineRequest<'a> {
     Diagnose(Option<Cow<'a, [u8]>>),
     /// The explanation of a topic.
     Inspect(&'a [u8]),
+    /// The offset of a group's next record in a partition.
+    Peek(Cow<'a, [u8]>, Target<'a>),
     /// The dry run of an ALTER: a topic and the changes to its configs.
     Preview(&'a [u8], Vec<(&'a str, &'a str)>),
     Take(TakeRequest<'a>),

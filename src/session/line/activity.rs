@@ -114,7 +114,9 @@ fn group_of<'r>(request: &'r LineRequest<'_>) -> Option<&'r [u8]> {
             | Request::Committed { group, .. }
             | Request::Forget(group),
         ) => group,
-        LineRequest::GroupLag(group) | LineRequest::Diagnose(Some(group)) => group,
+        LineRequest::GroupLag(group)
+        | LineRequest::Peek(group, _)
+        | LineRequest::Diagnose(Some(group)) => group,
         LineRequest::Take(request) => request.take().queue.as_bytes(),
         LineRequest::Queue(queue, _) => queue.as_bytes(),
         _ => return None,
@@ -137,6 +139,7 @@ fn target_of<'r>(request: &'r LineRequest<'_>) -> Option<Target<'r>> {
             | Request::Segments(target),
         )
         | LineRequest::Epoch(Some((target, _)))
+        | LineRequest::Peek(_, target)
         | LineRequest::Incarnation(target) => return Some(*target),
         LineRequest::Api(
             Request::Tail(TailFrom::All(topic, _))

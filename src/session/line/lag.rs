@@ -2,11 +2,12 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use crate::api::{GroupSummary, RequestError};
+use crate::api::{GroupSummary, RequestError, Target};
 use crate::broker::{Caller, Diagnosis, Inspection, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::line::table::lag::write_group;
+use crate::record::Isolation;
 use crate::session::diagnosis;
 use crate::session::listing::Listing;
 use crate::session::request::Protocol;
@@ -25,6 +26,17 @@ pub(super) fn group_lag<F: Fs>(
         let lag = context.caller.lag_in(group, &topic, &mut lags);
         context.write_line(&format!("{topic}\t{lag}"));
     }
+    Ok(Step::Done)
+}
+
+pub(super) fn peek<F: Fs>(
+    group: &[u8],
+    target: Target<'_>,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    context.caller.set_isolation(Isolation::Committed);
+    let offsets = context.caller.next_record(group, target)?;
+    context.write_line(&format!("OK {} {}", offsets.start, offsets.end));
     Ok(Step::Done)
 }
 

@@ -281,6 +281,7 @@ fn execute<F: Fs>(
         LineRequest::Diagnose(Some(group)) => lag::diagnose(group, context),
         LineRequest::Diagnose(None) => Ok(lag::list_problems(context)),
         LineRequest::Inspect(topic) => Ok(lag::inspect(Inspection::new(topic), context)),
+        LineRequest::Peek(group, target) => lag::peek(group, *target, context),
         LineRequest::Preview(topic, changes) => {
             Ok(preview_alter(Preview::new(topic, changes), context))
         }

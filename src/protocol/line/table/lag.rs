@@ -5,7 +5,7 @@ use std::io::Write as _;
 use crate::api::word::group_name;
 use crate::api::{ApiError, GroupSummary, escape};
 use crate::protocol::line::command::{Command, LineRequest, alone, request};
-use crate::protocol::line::lexer::Args;
+use crate::protocol::line::lexer::{Args, target};
 
 pub(super) fn lag(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     if args.is_empty() {
@@ -26,6 +26,12 @@ pub(super) fn diagnose(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 pub(super) fn inspect(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let topic = args.required("the topic")?;
     alone(args, request(LineRequest::Inspect(topic)))
+}
+
+pub(super) fn peek(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let group = group_name(args.required("the group")?)?;
+    let target = target(args.required("the topic")?)?;
+    alone(args, request(LineRequest::Peek(group, target)))
 }
 
 /// Writes a line of LAG, or without `lag` of GROUPS.

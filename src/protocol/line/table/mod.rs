@@ -554,6 +554,15 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         syntax: Syntax::Line(lag::inspect),
     },
     VerbSpec {
+        name: "PEEK",
+        usage: "PEEK <group> <topic>[/<partition>]",
+        reply: "OK <offset> <next>",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Shows the offset of a group's next record. To skip that record, commit <next>."],
+        syntax: Syntax::Line(lag::peek),
+    },
+    VerbSpec {
         name: "WARNINGS",
         usage: "WARNINGS",
         reply: "OK <n>, then n lines: kind, message",

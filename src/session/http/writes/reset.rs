@@ -4,7 +4,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use serde::Deserialize;
 
-use crate::api::{GroupKind, OffsetSpec, Request, Stretch, Target, counted, word};
+use crate::api::{GroupKind, OffsetSpec, Request, Target, counted, word};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Outcome, Ticket};
 use crate::fs::Fs;
@@ -144,16 +144,9 @@ impl Reset {
     ) -> Result<(Option<i64>, i64), Fault> {
         let (topic, partition) = (&self.body.topic, target.partition.unwrap_or(0));
         let progress = caller.group_progress(&self.group, topic, partition)?;
-        let to = if let Some(to) = self.to {
-            caller.resolve(target, to)?
-        } else {
-            let log = caller.partition_overview(target)?.info;
-            // Markers, aborted records and compacted offsets may precede the record.
-            let from = progress.committed.unwrap_or(0).max(log.earliest);
-            let found = caller.browse(target, Stretch::new(from..log.latest, 1, 1), |_| true)?;
-            let first = found.records.iter().next().map(|first| first.offset + 1);
-            let first = first.or(found.lost.map(|(_, end)| end));
-            first.ok_or_else(|| Fault::bad(format!("{topic}/{partition} has no record to skip")))?
+        let to = match self.to {
+            Some(to) => caller.resolve(target, to)?,
+            None => caller.next_record(&self.group, target)?.end,
         };
         Ok((progress.committed, to))
     }

@@ -72,6 +72,7 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ]),
     ("describe on topic", &["OFFSETS named", "AT named 0", "EPOCH named 0", "EPOCH named", "SEGMENTS named", "DESCRIBE named", "INSPECT named"]),
     ("describe on topic", &["/api/topics/named", "/api/topics/named/explain", "/api/topics/named/partitions/0"]),
+    ("read on topic", &["PEEK named named"]),
     ("create on topic", &["CREATE named"]),
     ("delete on topic", &["TRIM named 1", "DELETE named"]),
     ("alter on topic", &["PARTITIONS named 2"]),
