@@ -32,6 +32,7 @@ mod invariants;
 mod last_backup;
 mod leader_epochs;
 mod limits;
+mod pace;
 mod partition;
 mod partitioner;
 mod read;
@@ -78,8 +79,10 @@ pub(crate) use write::record_check::RecordCheck;
 pub(crate) use crate::storage::Prefetch;
 #[cfg(feature = "schemas")]
 pub(crate) use caller::SchemaRecord;
+pub(crate) use caller::Survey;
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
 pub(crate) use coordinator::appends::ProduceOptions;
+pub(crate) use diagnosis::answer::Concern;
 pub(crate) use diagnosis::topic::{Inspection, Pause};
 pub(crate) use diagnosis::{Activity, Diagnosis};
 pub(crate) use faults::FaultRule;

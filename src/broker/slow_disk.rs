@@ -14,6 +14,8 @@ const WINDOW: Duration = Duration::from_mins(2);
 pub(super) struct SlowSyncs {
     /// The total of the slow syncs that ended in this turn.
     in_turn: Duration,
+    /// The duration of the last sync, slow or not.
+    pub(super) last: Duration,
     /// The start of each recent turn with slow syncs, and how long they blocked it.
     stalls: VecDeque<(Duration, Duration)>,
 }
@@ -21,6 +23,7 @@ pub(super) struct SlowSyncs {
 impl SlowSyncs {
     #[inline]
     pub(super) fn note_sync(&mut self, took: Duration) {
+        self.last = took;
         if took >= SLOW_SYNC {
             self.in_turn += took;
         }

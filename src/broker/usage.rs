@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use super::pace::{Pace, Series};
 use crate::record::Isolation;
 
 /// The writers of a topic that are remembered, and as many readers.
@@ -56,6 +57,11 @@ pub(super) struct Client {
     pub(super) settings: ClientSettings,
     pub(super) connections: Cell<u64>,
     pub(super) writes: Cell<u64>,
+    pub(super) records: Cell<u64>,
+    /// How old the first record of its last batch was on arrival.
+    pub(super) delay_ms: Cell<i64>,
+    /// The sum of the series in which it waited for each record.
+    pub(super) one_by_one: Cell<Series>,
     /// A writer's last write, or the first read of a reader's latest connection.
     pub(super) seen: Cell<Duration>,
     pub(super) start: Cell<Start>,
@@ -64,10 +70,20 @@ pub(super) struct Client {
 
 impl Client {
     #[inline]
-    pub(super) fn note_write(&self, partition: u32, now: Duration) {
+    pub(super) fn note_write(&self, partition: u32, records: u32, now: Duration) {
+        self.records.set(self.records.get() + u64::from(records));
         self.writes.set(self.writes.get() + 1);
         self.seen.set(now);
         self.note_partition(partition);
+    }
+
+    pub(super) fn note_series(&self, series: Series) {
+        let sum = self.one_by_one.get();
+        self.one_by_one.set(Series {
+            writes: sum.writes.saturating_add(series.writes),
+            time: sum.time + series.time,
+            end: series.end,
+        });
     }
 
     #[inline]
@@ -126,6 +142,9 @@ impl Clients {
                 settings,
                 connections: Cell::default(),
                 writes: Cell::default(),
+                records: Cell::default(),
+                delay_ms: Cell::default(),
+                one_by_one: Cell::default(),
                 seen: Cell::default(),
                 start: Cell::default(),
                 partitions: [const { Cell::new(false) }; LAST_PARTITION as usize + 1],
@@ -202,6 +221,7 @@ impl Links {
 #[derive(Debug, Clone, Default)]
 pub(super) struct ConnectionUsage {
     pub(super) written: Links,
+    pub(super) pace: Option<Box<Pace>>,
     pub(super) read: Links,
     /// The topic of the last read, which saves the next one a lookup by name.
     pub(super) last_read: (Vec<u8>, Weak<Client>),

@@ -5,7 +5,7 @@ const HEADINGS: [(&str, &str); 7] = [
     ("Broker commands", "serve"),
     ("Record commands", "produce"),
     ("Administration commands", "topics"),
-    ("Diagnostic commands", "status"),
+    ("Diagnostic commands", "explain"),
     ("Security commands", "secure"),
     ("Data directory commands", "backup"),
     ("Other commands", "completions"),

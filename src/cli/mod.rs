@@ -11,6 +11,7 @@ mod client;
 pub mod completions;
 pub mod consume;
 pub mod dump;
+mod explain;
 mod failure;
 mod faults;
 pub mod groups;
@@ -115,6 +116,7 @@ enum Command {
     Queues(queues::Args),
     Schemas(schemas::Args),
     Transactions(transactions::Args),
+    Explain(explain::Args),
     Status(status::Args),
     Trace(trace::Args),
     Faults(faults::Args),
@@ -190,6 +192,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::Users(args)) => users::run(&args),
         Some(Command::Acls(args)) => acls::run(&args),
+        Some(Command::Explain(args)) => explain::run(&args).map_err(suggest),
         Some(Command::Status(args)) => status::run(&args),
         Some(Command::Trace(args)) => trace::run(&args),
         Some(Command::Faults(args)) => faults::run(&args),

@@ -90,6 +90,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         if let Some(refusals) = &refusals {
             list("refused", &describe_refusals(refusals), &mut text);
         }
+        text.push_str(
+            "next      if records are missing, late or repeated, run `mini-broker explain`\n",
+        );
         out = text.into_bytes();
     }
     print_out(&out)?;
@@ -174,10 +177,7 @@ fn group_warnings(admin: &mut Admin) -> Result<Vec<String>, Error> {
         let diagnosis: serde_json::Value = serde_json::from_slice(line).ok()?;
         let summary = diagnosis.get("summary")?.as_str()?.strip_suffix('.')?;
         let group = diagnosis.get("group").and_then(serde_json::Value::as_str);
-        let command = shell_command(
-            "mini-broker groups explain",
-            group.unwrap_or_default().as_bytes(),
-        );
+        let command = shell_command("mini-broker explain", group.unwrap_or_default().as_bytes());
         Some(format!("group {summary}; see `{command}`"))
     };
     Ok(found.iter().filter_map(warning).collect())

@@ -24,6 +24,7 @@ const FOREIGN_COMMANDS: &[(&[&str], &str)] = &[
     (&["search", "find", "grep", "filter"], "consume TOPIC --filter FILTER"),
     (&["export"], "consume TOPIC --as csv"),
     (&["health", "info", "ping", "stats", "cluster"], "status"),
+    (&["explain", "why", "diagnose", "doctor"], "explain [GROUP|TOPIC]"),
     (&["add-partitions"], "topics alter TOPIC --partitions TOTAL"),
     (&["alter-config", "config", "configs"], "topics alter TOPIC --config NAME=VALUE"),
     (&["trim-prefix", "truncate"], "topics trim TOPIC --before OFFSET"),
@@ -73,9 +74,6 @@ pub(super) fn for_usage_error(args: &[OsString], error: &clap::Error) -> Option<
 }
 
 fn for_subcommand(parent: &clap::Command, found: &str) -> String {
-    if found == "explain" {
-        return "use `mini-broker groups explain` or `mini-broker topics explain`".to_owned();
-    }
     let path = parent.get_bin_name().unwrap_or(parent.get_name());
     let names = || parent.get_subcommands().map(clap::Command::get_name);
     let synonyms = SYNONYMS.iter().find(|row| row.contains(&found));

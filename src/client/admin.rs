@@ -591,6 +591,12 @@ impl Admin {
         numbers(&self.ask(group_line("PEEK", group, &target))?)
     }
 
+    /// The short answer for a group or topic, or for the broker, as JSON.
+    pub(crate) fn why(&mut self, name: Option<&str>) -> Result<Vec<u8>, Error> {
+        let line = name.map_or(b"WHY".into(), |name| group_line("WHY", name, ""));
+        Ok(self.rows::<1>(&line)?.1.concat())
+    }
+
     /// The explanation of a topic, as JSON.
     pub(crate) fn inspect(&mut self, topic: &str) -> Result<Vec<u8>, Error> {
         let line = format!("INSPECT {}", topic_word(topic)?);

@@ -4,9 +4,9 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use super::request::Event;
 use crate::api::{RequestError, quoted};
-use crate::broker::{Caller, Diagnosis, Inspection, Pause};
+use crate::broker::{Caller, Concern, Diagnosis, Inspection, Pause, Survey};
 use crate::fs::Fs;
-use crate::json::Object;
+use crate::json::{self, Object};
 use crate::work::Budget;
 
 /// Continues the explanation of a topic. Returns its JSON, or the event before the next call.
@@ -17,9 +17,47 @@ pub(super) fn inspect<F: Fs>(
 ) -> Result<ControlFlow<Vec<u8>, Event>, RequestError> {
     Ok(match caller.explain_topic(inspection, budget)? {
         Break(report) => Break(serde_json::to_vec(&report).unwrap_or_default()),
-        Continue(Pause::NextTurn) => Continue(Event::NextTurn),
-        Continue(Pause::Disk) => Continue(Event::Unpause),
+        Continue(pause) => Continue(event_after(pause)),
     })
+}
+
+fn event_after(pause: Pause) -> Event {
+    match pause {
+        Pause::NextTurn => Event::NextTurn,
+        Pause::Disk => Event::Unpause,
+    }
+}
+
+/// Continues a short answer. Returns its JSON, or the event before the next call.
+pub(super) fn answer<F: Fs>(
+    survey: &mut Survey,
+    caller: &mut Caller<'_, F>,
+    budget: Budget,
+) -> ControlFlow<Vec<u8>, Event> {
+    let progress = caller.continue_survey(survey, budget);
+    progress.map_continue(event_after).map_break(|answer| {
+        let mut out = Vec::new();
+        json::object(&mut out, |object| {
+            object
+                .text("summary", &answer.summary)
+                .objects("findings", &answer.findings, write_concern)
+                .objects("notes", &answer.notes, write_concern)
+                .some_text("omitted", answer.omitted.as_deref());
+        });
+        out
+    })
+}
+
+fn write_concern(concern: &Concern, object: &mut Object<'_>) {
+    object
+        .text("cause", concern.cause)
+        .text("severity", concern.rank.severity())
+        .bytes("group", concern.group.as_deref())
+        .some_text("topic", concern.topic.as_deref())
+        .text("text", &concern.text)
+        .some_text("evidence", concern.evidence.as_deref())
+        .some_text("advice", concern.advice.as_deref())
+        .some_text("command", concern.command.as_deref());
 }
 
 pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>) {

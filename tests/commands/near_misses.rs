@@ -46,7 +46,7 @@ fn a_near_miss_names_the_command_or_flag_that_was_meant() {
         ("prodcue t", "use `mini-broker produce`"),
         ("queue list", "use `mini-broker queues`"),
         ("ls", "use `mini-broker topics list`"),
-        ("explain g", "use `mini-broker groups explain`"),
+        ("doctor", "use `mini-broker explain "),
         ("topic rm t", "use `mini-broker topics delete`"),
         ("users delete ann", "use `mini-broker users remove`"),
         ("groups xyz", "there are list, describe, "),

@@ -173,9 +173,7 @@ impl<F: Fs> Caller<'_, F> {
             && diagnosis.names_record
             && self.may(Read, Topic(place.0.as_bytes()))
         {
-            diagnosis
-                .evidence
-                .extend(self.own_state().describe_batch(place));
+            self.own_state().add_batch(&mut diagnosis);
         }
         if let Some((topic, _)) = &diagnosis.busiest
             && self.may(Read, Topic(topic.as_bytes()))

@@ -130,6 +130,14 @@ impl<F: Fs> Caller<'_, F> {
         if membership.generation >= 0 {
             self.note_if_evicted(membership.group);
         }
+        if activity == Activity::MemberCommit && self.may(Read, Group(membership.group.as_bytes()))
+        {
+            self.own_state().observations.note_member_commit(
+                membership.group,
+                membership.member,
+                now.mono,
+            );
+        }
         let mut coordinator = self.coordinator_for(membership.group, activity)?;
         match coordinator.check_commit(membership, now) {
             Err(GroupFault::IllegalGeneration)

@@ -21,6 +21,7 @@ mod rollback;
 mod schemas;
 mod security;
 mod share;
+mod survey;
 mod topics;
 mod transactions;
 mod usage;
@@ -29,3 +30,4 @@ pub(crate) use gate::{Caller, Gate};
 pub(crate) use identity::{ClientCertificate, Identity, NeedsTls};
 #[cfg(feature = "schemas")]
 pub(crate) use schemas::SchemaRecord;
+pub(crate) use survey::Survey;

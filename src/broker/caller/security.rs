@@ -160,11 +160,13 @@ impl<F: Fs> Caller<'_, F> {
             .security
             .meters
             .record(quota, connection, bytes, now);
-        if direction == Direction::Consume && !debt.is_zero() {
+        if !debt.is_zero() {
             let client = self.client_key();
-            self.own_state()
-                .observations
-                .note_throttle(client, now.saturating_add(debt));
+            self.own_state().observations.note_throttle(
+                direction,
+                client,
+                now.saturating_add(debt),
+            );
         }
         debt
     }

@@ -15,11 +15,12 @@ use crate::fs::Fs;
 type Describe<'a> = &'a dyn Fn() -> (&'a str, ClientSettings);
 
 impl<F: Fs> Caller<'_, F> {
-    /// Notes an append. See [`Describe`].
+    /// Notes an append, with the producer's timestamp of its first record. See [`Describe`].
     #[inline]
     pub(crate) fn note_write<'d>(
         &mut self,
         run: &Run,
+        created_ms: Option<i64>,
         describe: impl FnOnce() -> (&'d str, ClientSettings),
     ) {
         let Some(partition) = self.general().store.partitions.get(run.key) else {
@@ -28,7 +29,15 @@ impl<F: Fs> Caller<'_, F> {
         let topic = partition.topic;
         let known = self.identity().usage.written.get(topic.0);
         if let Some(client) = known.or_else(|| self.add_writer(topic, describe())) {
-            client.note_write(run.partition, self.now().mono);
+            let (now, sync) = (self.now(), self.general().store.stats.slow_syncs.last);
+            client.note_write(run.partition, run.count, now.mono);
+            client
+                .delay_ms
+                .set(created_ms.map_or(0, |ms| now.wall_ms.saturating_sub(ms)));
+            let pace = self.identity_mut().usage.pace.get_or_insert_default();
+            if let Some(series) = pace.note_write(run.count, created_ms, sync, now) {
+                client.note_series(series);
+            }
         }
     }
 

@@ -5,9 +5,12 @@
 
 use std::time::Duration;
 
-use super::evidence::Evidence;
-use super::facts::{Facts, Partition};
+use super::evidence::{Evidence, SAMPLE_INTERVAL};
+use super::facts::{Facts, Partition, Presence};
 use super::is_within;
+
+/// The time that each record of an uncommitted batch may take.
+const RECORD_SECONDS_MAX: u64 = 1;
 
 /// For each member, the longest stall that its recent work explains. Consumers without membership count as one member.
 pub(super) struct BusyMembers(Vec<Duration>);
@@ -34,6 +37,11 @@ impl BusyMembers {
                 *longest = stall.max(*longest);
             }
         }
+        if facts.heartbeats_show_progress {
+            for (longest, batch) in explained.iter_mut().zip(batch_times(facts, evidence, now)) {
+                *longest = batch.max(*longest);
+            }
+        }
         Self(explained)
     }
 
@@ -42,6 +50,32 @@ impl BusyMembers {
             .get(member_index(partition))
             .is_some_and(|longest| stall <= *longest)
     }
+}
+
+/// For each member that neither fetches nor commits until it has processed its last fetch, how
+/// long that may take.
+fn batch_times(facts: &Facts<'_>, evidence: &Evidence, now: Duration) -> Vec<Duration> {
+    let mut members = vec![(0_u64, false); facts.roster.len() + 1];
+    for partition in &facts.partitions {
+        let owner = partition.owner.and_then(|index| facts.roster.get(index));
+        if owner.is_some_and(|member| member.presence == Presence::Active)
+            && let Some(fetch) = partition.fetch
+            && let Some((records, is_fetching)) = members.get_mut(member_index(partition))
+        {
+            *is_fetching |= is_within(Some(fetch.at), fetch.max_wait + SAMPLE_INTERVAL, now);
+            if partition.committed <= Some(fetch.offset) {
+                *records += evidence.backlog(partition);
+            }
+        }
+    }
+    let time = |(records, is_fetching): (u64, bool)| {
+        Duration::from_secs(if is_fetching {
+            0
+        } else {
+            records * RECORD_SECONDS_MAX
+        })
+    };
+    members.into_iter().map(time).collect()
 }
 
 fn member_index(partition: &Partition<'_>) -> usize {

@@ -242,6 +242,14 @@ impl Evidence {
         wait.map_or(Duration::ZERO, |wait| now.saturating_sub(wait.since))
     }
 
+    /// The records that already waited when the position came to a stop.
+    pub(super) fn backlog(&self, partition: &Partition<'_>) -> u64 {
+        let arrived = self
+            .wait(partition)
+            .map_or(0, |wait| distance(wait.end, partition.end));
+        self.unread(partition).saturating_sub(arrived)
+    }
+
     /// It includes a commit that no sample has seen yet.
     pub(super) fn advance(&self, partition: &Partition<'_>, now: Duration) -> Option<Advance> {
         let previous = self.advances.get(&partition.key).copied();

@@ -26,6 +26,10 @@ pub(super) struct Facts<'a> {
     pub(super) missing_topics: Vec<&'a str>,
     /// The last consumer that could not join: when, why, and the fix.
     pub(super) refused_join: Option<(Duration, String, String)>,
+    /// The last commit that failed for another reason than membership: when, why, and the fix.
+    pub(super) refused_commit: Option<(Duration, String, String)>,
+    /// Whether the members send heartbeats only between records, so that one that hangs sends none.
+    pub(super) heartbeats_show_progress: bool,
     /// The queue whose replays it tracks.
     pub(super) replays: Option<&'a str>,
     /// When the broker started. Consumers need a while to reconnect.

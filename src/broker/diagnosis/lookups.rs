@@ -72,6 +72,22 @@ fn names_group(refusal: &Refusal, group: &[u8]) -> bool {
         .is_some_and(|name| name.as_bytes() == group)
 }
 
+/// See [`Facts::refused_commit`].
+fn refused_commit(refusal: &Refusal, group: &[u8]) -> Option<(Duration, String, String)> {
+    let is_commit = matches!(&*refusal.subject.api, "OffsetCommit" | "TxnOffsetCommit");
+    let is_former_member = matches!(
+        &*refusal.subject.error,
+        "UNKNOWN_MEMBER_ID" | "FENCED_MEMBER_EPOCH" | "FENCED_INSTANCE_ID"
+    );
+    (is_commit && !is_former_member && names_group(refusal, group)).then(|| {
+        (
+            refusal.last.mono,
+            refusal.reason.clone(),
+            refusal.fix.clone(),
+        )
+    })
+}
+
 /// The `FindCoordinator` requests of a client that has not used the group since.
 #[derive(Debug)]
 pub(super) struct Lookup {
@@ -171,6 +187,9 @@ impl<F: Fs> Broker<F> {
                 format!("To let it join, {fix}."),
             )
         });
+        facts.refused_commit = refusals
+            .iter()
+            .find_map(|it| refused_commit(it, facts.group));
         for lookup in self.observations.lookups.unjoined(facts.group, now.mono) {
             // Several applications may share a client id, so the refusal nearest in time is taken.
             let missing = refusals

@@ -24,6 +24,7 @@ struct Contact {
     connection: Option<ConnectionId>,
     /// The reason in its `LeaveGroup`, escaped.
     stated_reason: Option<String>,
+    last_commit: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -142,6 +143,16 @@ impl Members {
 
     pub(super) fn connection(&self, member: &str) -> Option<ConnectionId> {
         self.contacts.get(&hash(member.as_bytes()))?.connection
+    }
+
+    pub(super) fn last_commit(&self, member: &str) -> Option<Duration> {
+        self.contacts.get(&hash(member.as_bytes()))?.last_commit
+    }
+
+    pub(super) fn note_commit(&mut self, member: &str, now: Duration) {
+        if let Some(contact) = self.contacts.get_mut(&hash(member.as_bytes())) {
+            contact.last_commit = Some(now);
+        }
     }
 
     /// A full map starts over, and the next heartbeats fill it again.

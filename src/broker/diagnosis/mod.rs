@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub(super) mod answer;
 mod backlog;
 mod causes;
 mod evidence;
@@ -17,6 +18,7 @@ mod notes;
 mod observe;
 mod positions;
 mod report;
+mod scope;
 pub(super) mod topic;
 mod waits;
 
@@ -36,6 +38,7 @@ use std::time::Duration;
 
 use crate::api::units::span;
 use crate::api::{ConnectionId, CrcMode, GroupState, PartitionKey};
+use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
 use crate::broker::groups::events::MemberEvent;
 use crate::broker::{Broker, Refusal};
@@ -77,8 +80,8 @@ pub(super) trait Viewer {
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     groups: BTreeMap<Rc<[u8]>, Box<Evidence>>,
-    /// When the quota of a client next allows a read, by [`Client::key`].
-    throttled: BTreeMap<u64, Duration>,
+    /// When the quota of a client next allows a read or a write, by [`Client::key`].
+    throttled: BTreeMap<(Direction, u64), Duration>,
     pub(super) lookups: lookups::Lookups,
     /// The open connections on which members have sent requests.
     connections: BTreeSet<ConnectionId>,
@@ -131,6 +134,12 @@ impl Observations {
         }
     }
 
+    pub(super) fn note_member_commit(&mut self, group: &str, member: &str, now: Duration) {
+        if let Some(evidence) = self.groups.get_mut(group.as_bytes()) {
+            evidence.members.note_commit(member, now);
+        }
+    }
+
     pub(super) fn note_max_poll(&mut self, group: &str, interval: Duration) {
         if let Some(evidence) = self.groups.get_mut(group.as_bytes()) {
             evidence.members.max_poll = Some(interval);
@@ -149,8 +158,8 @@ impl Observations {
         self.readers.remove(&connection);
     }
 
-    pub(super) fn note_throttle(&mut self, client: u64, until: Duration) {
-        insert_bounded(&mut self.throttled, client, until);
+    pub(super) fn note_throttle(&mut self, direction: Direction, client: u64, until: Duration) {
+        insert_bounded(&mut self.throttled, (direction, client), until);
     }
 
     pub(super) fn next_deadline(&self) -> Option<Duration> {

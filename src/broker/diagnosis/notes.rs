@@ -103,7 +103,7 @@ fn own_assignment(facts: &Facts<'_>, evidence: &Evidence) -> Option<String> {
     })
 }
 
-fn subscriptions(facts: &Facts<'_>) -> Option<String> {
+pub(super) fn subscriptions(facts: &Facts<'_>) -> Option<String> {
     let distinct: HashSet<_> = facts.roster.iter().map(|it| &it.session.topics).collect();
     (distinct.len() > 1 && facts.kind != GroupKind::Share).then(|| {
         "The members subscribe to different topics. If they are different applications, each needs its own group.id.".to_owned()
@@ -133,14 +133,14 @@ fn skipped(facts: &Facts<'_>) -> Option<String> {
     ))
 }
 
-fn resumed(partition: &Partition<'_>) -> Option<String> {
+pub(super) fn resumed(partition: &Partition<'_>) -> Option<String> {
     let (start, end) = (partition.position.last_start?, partition.end);
     (start.committed == Some(end) && start.offset == end && start.preceding() > 0).then(|| format!(
         "The last consumer resumed {partition} at the committed offset {end}, which is still the end. auto.offset.reset applies only without a committed offset; to read again, use `mini-broker groups reset` or a new group.id."
     ))
 }
 
-fn overlap(partition: &Partition<'_>, now: Duration) -> Option<String> {
+pub(super) fn overlap(partition: &Partition<'_>, now: Duration) -> Option<String> {
     let (start, fetched) = (
         partition.position.last_start?,
         partition.position.fetched_before?,
@@ -166,7 +166,7 @@ fn handover(partition: &Partition<'_>, now: Duration) -> Option<String> {
     ))
 }
 
-fn jump(partition: &Partition<'_>, now: Duration) -> Option<String> {
+pub(super) fn jump(partition: &Partition<'_>, now: Duration) -> Option<String> {
     let start = partition.position.last_start?;
     let committed = start.committed.filter(|offset| *offset != start.offset)?;
     let ago = span(now.saturating_sub(start.at));
@@ -185,7 +185,7 @@ fn jump(partition: &Partition<'_>, now: Duration) -> Option<String> {
     ))
 }
 
-fn rewind(partition: &Partition<'_>, now: Duration) -> Option<String> {
+pub(super) fn rewind(partition: &Partition<'_>, now: Duration) -> Option<String> {
     let (at, from, to) = partition.position.rewind?;
     Some(format!(
         "The committed offset of {partition} moved back from {from} to {to}, {} ago: a reset, a seek, or commits out of order.",
@@ -193,7 +193,7 @@ fn rewind(partition: &Partition<'_>, now: Duration) -> Option<String> {
     ))
 }
 
-fn repeated_start(partition: &Partition<'_>) -> Option<String> {
+pub(super) fn repeated_start(partition: &Partition<'_>) -> Option<String> {
     let (start, count) = (
         partition.position.last_start?,
         partition.position.equal_starts,
@@ -205,7 +205,7 @@ fn repeated_start(partition: &Partition<'_>) -> Option<String> {
     ))
 }
 
-fn batching(partition: &Partition<'_>) -> Option<String> {
+pub(super) fn batching(partition: &Partition<'_>) -> Option<String> {
     let fetch = partition.fetch?;
     (fetch.min_bytes > 1 && fetch.max_wait > NOTICEABLE_WAIT).then(|| format!(
         "Records can arrive {} late: the consumer sets fetch.min.bytes={} and fetch.max.wait.ms={}.",

@@ -3,12 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use super::causes::{Diagnosis, LATE, diagnose};
+use super::causes::{Diagnosis, LATE, diagnose, rank};
 use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
 use super::jumps::{GO_BACK, JumpReport, latest_jump};
 use super::{Viewer, is_within};
 use crate::api::{GroupKind, GroupState, Now, quoted};
+use crate::auth::quota::Direction;
 use crate::auth::{Named, Operation, Resource};
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::{Broker, TopicLags};
@@ -18,6 +19,9 @@ use crate::record::Isolation;
 use crate::work;
 
 const METADATA_REFUSED: &str = " Metadata refused that topic to a client with the user, address and client id of the group's consumer.";
+
+/// No other client has an assignor of this name.
+const KAFKAJS_ASSIGNOR: &str = "RoundRobinAssigner";
 
 /// Whether the caller may know of a resource.
 type Sees<'a> = &'a dyn Fn(Resource<'_>) -> bool;
@@ -45,7 +49,8 @@ impl<F: Fs> Broker<F> {
             .filter(|topic| sees(Resource::Topic(topic.as_bytes())));
         facts.lag = topics.map(|topic| self.total_lag(group, topic, lags)).sum();
         let clients = evidence.clients.iter();
-        let throttled = clients.filter_map(|client| observations.throttled.get(client));
+        let throttled =
+            clients.filter_map(|client| observations.throttled.get(&(Direction::Consume, *client)));
         facts.is_throttled = is_within(throttled.max().copied(), RECENT / 2, now.mono);
         facts.refusal = self.missing_permission(&facts, evidence, sees, now);
         facts.transaction = self.blocking_transaction(&facts, sees, now);
@@ -60,6 +65,9 @@ impl<F: Fs> Broker<F> {
         {
             let words = format!("{lack} That matters only if the group subscribes to it.");
             diagnosis.evidence.push(words);
+        }
+        if with_report {
+            rank(&mut diagnosis, &facts, evidence, now.mono);
         }
         diagnosis.report = with_report.then(|| self.report(&facts, evidence, viewer, now.mono));
         if let Some(report) = &mut diagnosis.report
@@ -178,6 +186,7 @@ impl<F: Fs> Broker<F> {
             members: summary.members,
             has_assignment: subscribed.is_some()
                 && (summary.kind, summary.state) == (GroupKind::Classic, GroupState::Stable),
+            heartbeats_show_progress: summary.assignor == KAFKAJS_ASSIGNOR,
             replays: self.groups.configs.replayed_queue(group),
             started: self.started().mono,
             is_rebalancing: matches!(summary.state, GroupState::Joining | GroupState::Assigning),

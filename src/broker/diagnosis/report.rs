@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::causes::{Cause, Diagnosis};
 use super::evidence::Evidence;
 use super::facts::{Facts, Member, Partition, Presence, distance};
 use super::notes::notes;
@@ -123,7 +124,7 @@ fn select<'i, T, R: Ord>(
             "Only {ROWS_MAX} of {} are shown.",
             counted(kept.len(), noun)
         ));
-        kept.sort_by_cached_key(|(_, item)| rank(item));
+        kept.order_by_cached_key(|(_, item)| rank(item));
         kept.truncate(ROWS_MAX);
         kept.order_by_key(|(index, _)| *index);
     }
@@ -302,11 +303,9 @@ impl<F: Fs> Broker<F> {
         rows.collect()
     }
 
-    /// The size and codec of the batch with this offset. Some clients fail on a codec, or on a large batch.
-    pub(in crate::broker) fn describe_batch(
-        &mut self,
-        (topic, number, offset): &(String, u32, i64),
-    ) -> Option<String> {
+    /// Adds the size and codec of the batch at which a group stopped. Some clients fail on a codec, or on a large batch.
+    pub(in crate::broker) fn add_batch(&mut self, diagnosis: &mut Diagnosis) -> Option<()> {
+        let (topic, number, offset) = diagnosis.place.as_ref()?;
         work::charge(work::FILE);
         let key = self.store.partition_key(topic, *number)?;
         let limits = BatchLimits {
@@ -327,13 +326,26 @@ impl<F: Fs> Broker<F> {
                 BatchHead::parse(&bytes)
             }
         };
-        let compression = match head.ok()?.attributes.codec().ok()? {
+        let codec = head.ok()?.attributes.codec().ok()?;
+        // Every client has gzip.
+        if !matches!(codec, Codec::None | Codec::Gzip)
+            && matches!(
+                diagnosis.cause,
+                Cause::LeftWithoutCommit | Cause::RebalanceLoop | Cause::NoMembers
+            )
+        {
+            diagnosis.detail.get_or_insert_with(|| {
+                format!("its next batch is compressed with {codec}, which the client must support")
+            });
+        }
+        let compression = match codec {
             Codec::None => "without compression".to_owned(),
             codec => format!("compressed with {codec}, which the client must support"),
         };
         let size = counted(piece.len(), "byte");
-        Some(format!(
+        diagnosis.evidence.push(format!(
             "Offset {offset} of {topic}/{number} is in a batch of {size}, {compression}."
-        ))
+        ));
+        Some(())
     }
 }

@@ -30,6 +30,8 @@ pub(crate) enum LineRequest<'a> {
     Inspect(&'a [u8]),
     /// The offset of a group's next record in a partition.
     Peek(Cow<'a, [u8]>, Target<'a>),
+    /// The short answer for a group or topic, or for the broker.
+    Why(Option<Cow<'a, [u8]>>),
     /// The dry run of an ALTER: a topic and the changes to its configs.
     Preview(&'a [u8], Vec<(&'a str, &'a str)>),
     Take(TakeRequest<'a>),

@@ -117,7 +117,7 @@ const ERRORS: &[Row] = &[
         .fix("give all members the same partition.assignment.strategy and group.protocol, or use another group.id"),
     row(ClientSetting, &["INVALID_SESSION_TIMEOUT"])
         .reason("the session timeout is outside the allowed range")
-        .fix("set session.timeout.ms to between 6000 and 1800000"),
+        .fix("set session.timeout.ms to between 6000 and 1800000, or widen that range with the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"),
     row(ClientSetting, &["FENCED_INSTANCE_ID", "UNRELEASED_INSTANCE_ID"])
         .reason("another consumer uses the same group.instance.id")
         .fix("give each consumer its own group.instance.id"),

@@ -10,6 +10,7 @@ mod access;
 mod activity;
 mod admin;
 
+mod explain;
 mod fault;
 mod fault_rules;
 mod groups;
@@ -189,6 +190,7 @@ fn api<F: Fs>(path: &[&[u8]], query: Query<'_>, context: &mut Context<'_, F>) ->
         [b"refusals"] => activity::refusals(query, caller),
         [b"trace"] => activity::trace(query, context),
         [b"broker"] => admin::broker(query, context),
+        [b"explain"] => return explain::start(query, context),
         [b"topics"] => return topics::list(query, context),
         [b"topics", topic] => return topics::describe(topic, query, context),
         [b"topics", topic, b"explain"] => return topics::explain(topic, query, context),

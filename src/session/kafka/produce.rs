@@ -191,7 +191,7 @@ impl Producing {
                 };
                 if let Ok(appended) = &result {
                     let describe = || (&*context.client.quota_id, settings(request.acks, batch));
-                    caller.note_write(&appended.run, describe);
+                    caller.note_write(&appended.run, created_ms(batch), describe);
                 }
                 caller.note_gaps_since(gaps, &context.client.quota_id);
                 self.has_huge_batch |= huge.is_spent();
@@ -340,6 +340,11 @@ impl Produced {
             }
         }
     }
+}
+
+#[inline]
+fn created_ms(batch: &[u8]) -> Option<i64> {
+    Some(BatchHead::parse(batch).ok()?.base_timestamp)
 }
 
 #[cold]

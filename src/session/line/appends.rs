@@ -73,7 +73,7 @@ pub(super) fn append<F: Fs>(
         (Some(run), Some(Unflushed::Run(last))) if continues(last, &run) => last.count += run.count,
         (Some(run), _) => {
             if client.unflushed.len() < NOTED_RUNS_MAX {
-                caller.note_write(&run, || ("", ClientSettings::of("text")));
+                caller.note_write(&run, None, || ("", ClientSettings::of("text")));
             }
             client.unflushed.push(Unflushed::Run(run));
         }

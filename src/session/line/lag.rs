@@ -1,9 +1,9 @@
-//! GROUPS, LAG, DIAGNOSE and INSPECT.
+//! GROUPS, LAG, PEEK, DIAGNOSE, INSPECT and WHY.
 
 use std::ops::ControlFlow::{Break, Continue};
 
 use crate::api::{GroupSummary, RequestError, Target};
-use crate::broker::{Caller, Diagnosis, Inspection, TopicLags};
+use crate::broker::{Caller, Diagnosis, Inspection, Survey, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::line::table::lag::write_group;
@@ -61,17 +61,34 @@ pub(super) fn diagnose<F: Fs>(
 
 pub(super) fn inspect<F: Fs>(mut inspection: Inspection, context: &mut Context<'_, F>) -> Step<F> {
     match diagnosis::inspect(&mut inspection, &mut context.caller, context.work.renewed()) {
-        Ok(Break(json)) => {
-            context.write_line("OK 1");
-            context
-                .out
-                .tail_mut()
-                .extend(json.into_iter().chain([b'\n']));
-            Step::Done
-        }
+        Ok(Break(json)) => send_json(json, context),
         Ok(Continue(event)) => Step::after(event, |context| inspect(inspection, context)),
         Err(error) => Client::fail(error, context),
     }
+}
+
+pub(super) fn why<F: Fs>(
+    name: Option<&[u8]>,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    let survey = context.caller.begin_survey(name, name)?;
+    Ok(answer(survey, context))
+}
+
+fn answer<F: Fs>(mut survey: Survey, context: &mut Context<'_, F>) -> Step<F> {
+    match diagnosis::answer(&mut survey, &mut context.caller, context.work.renewed()) {
+        Break(json) => send_json(json, context),
+        Continue(event) => Step::after(event, |context| answer(survey, context)),
+    }
+}
+
+fn send_json<F: Fs>(json: Vec<u8>, context: &mut Context<'_, F>) -> Step<F> {
+    context.write_line("OK 1");
+    context
+        .out
+        .tail_mut()
+        .extend(json.into_iter().chain([b'\n']));
+    Step::Done
 }
 
 pub(super) fn list_problems<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {

@@ -116,7 +116,9 @@ impl Client {
             | LineRequest::Queue(..)
             | LineRequest::Security("")
             | LineRequest::Txn(TxnRequest::List) => other(Growth::Contents),
-            LineRequest::Api(Request::Describe(_)) => other(Growth::Contents).lookup(),
+            LineRequest::Api(Request::Describe(_)) | LineRequest::Why(_) => {
+                other(Growth::Contents).lookup()
+            }
             LineRequest::Api(Request::Delete(_)) => other(Growth::Bounded).lookup(),
             _ => other(Growth::Bounded),
         }
@@ -281,6 +283,7 @@ fn execute<F: Fs>(
         LineRequest::Diagnose(Some(group)) => lag::diagnose(group, context),
         LineRequest::Diagnose(None) => Ok(lag::list_problems(context)),
         LineRequest::Inspect(topic) => Ok(lag::inspect(Inspection::new(topic), context)),
+        LineRequest::Why(name) => lag::why(name.as_deref(), context),
         LineRequest::Peek(group, target) => lag::peek(group, *target, context),
         LineRequest::Preview(topic, changes) => {
             Ok(preview_alter(Preview::new(topic, changes), context))

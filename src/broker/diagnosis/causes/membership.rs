@@ -22,7 +22,7 @@ const NEVER_COMMITTED: &str = "The group has never committed an offset, so each 
 const CLOSED_WITHOUT_COMMIT: &str = "Set enable.auto.commit=true, or commit after processing. If the application already does, it stops before its first commit; see its log.";
 
 /// What a departure means, and what changes it.
-fn exit_advice(departure: &Departure) -> String {
+pub(super) fn exit_advice(departure: &Departure) -> String {
     match (departure.exit(), departure.outlasted_poll) {
         (Exit::PollTimeout, _) => format!(
             "A client leaves like this when the application does not poll within max.poll.interval.ms, or unsubscribes. Uncommitted records are then delivered again. {SLOW_POLL}"
@@ -34,6 +34,16 @@ fn exit_advice(departure: &Departure) -> String {
         (Exit::Silent, _) => SILENT.to_owned(),
         (Exit::Fenced, _) => "Two running consumers have the same group.instance.id. Give each its own.".to_owned(),
         (Exit::Removed, _) => "See the members' logs: one crashes, or takes longer than max.poll.interval.ms between polls.".to_owned(),
+    }
+}
+
+pub(super) fn exit_detail(departure: &Departure) -> Option<&'static str> {
+    match departure.exit() {
+        Exit::PollTimeout => Some("a consumer did not poll within max.poll.interval.ms"),
+        Exit::Silent => Some("a consumer sent no heartbeat within session.timeout.ms"),
+        Exit::Died => Some("a consumer ended without closing"),
+        Exit::Fenced => Some("two consumers have the same group.instance.id"),
+        Exit::Closed | Exit::Restarted | Exit::Removed => None,
     }
 }
 
@@ -86,6 +96,7 @@ impl Case<'_> {
         let evidence = format!("Members were replaced {} in a row.", counted(run, "time"));
         let mut diagnosis = problem(Cause::RebalanceLoop, evidence, &exit_advice(departure));
         diagnosis.evidence.push(departure.sentence(self.now));
+        diagnosis.detail = exit_detail(departure).map(str::to_owned);
         let may_fail = matches!(
             departure.exit(),
             Exit::Closed | Exit::Died | Exit::Restarted
@@ -116,8 +127,9 @@ impl Case<'_> {
         } else {
             self.longest_stall().clamp(AFTERMATH, period)
         };
-        (self.unread > 0 && is_within(Some(last.at), window, self.now)).then(|| {
-            problem(
+        (self.unread > 0 && is_within(Some(last.at), window, self.now)).then(|| Diagnosis {
+            detail: exit_detail(last).map(str::to_owned),
+            ..problem(
                 Cause::MemberTimedOut,
                 last.sentence(self.now),
                 &exit_advice(last),

@@ -2,17 +2,21 @@
 
 mod membership;
 mod progress;
+mod ranks;
 
 use std::slice::Iter;
 use std::time::Duration;
 
-use super::evidence::Evidence;
+use super::answer::{Concern, FRESH, Rank, sentence};
+use super::evidence::{Evidence, SAMPLE_INTERVAL};
 use super::facts::{Facts, Partition};
 use super::jumps::{GO_BACK, latest_jump};
 use super::report::Report;
 use super::{is_within, span};
 use crate::api::{counted, quoted};
 use crate::auth::shell_command;
+
+pub(super) use ranks::rank;
 
 /// Records that have waited this long are late for a reason. Healthy transactions and rebalances are shorter.
 pub(super) const LATE: Duration = Duration::from_secs(15);
@@ -112,6 +116,12 @@ pub(crate) struct Diagnosis {
     pub(crate) busiest: Option<(String, u32)>,
     /// Only for a single group. Listings omit it.
     pub(crate) report: Option<Report>,
+    /// Its rank in the short answer, if it belongs there.
+    pub(crate) rank: Option<Rank>,
+    /// Narrows the cause down in the short answer, after a colon.
+    pub(crate) detail: Option<String>,
+    /// The notes that belong in the short answer.
+    pub(crate) surprises: Vec<Concern>,
 }
 
 struct Case<'a> {
@@ -124,21 +134,12 @@ struct Case<'a> {
 
 /// The first cause that applies: faults that the broker knows, then those that it infers from a stall, then the trend.
 pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) -> Diagnosis {
-    let partitions = facts.partitions.iter();
-    let case = Case {
-        facts,
-        evidence,
-        now,
-        is_reading: evidence.is_reading(facts, now),
-        unread: partitions
-            .clone()
-            .map(|partition| evidence.unread(partition))
-            .sum(),
-    };
+    let case = Case::new(facts, evidence, now);
     let causes = [
         Case::offline,
         Case::replay,
         Case::not_authorized,
+        Case::commit_refused,
         Case::jumped,
         Case::records_deleted,
         Case::jobs_failing,
@@ -159,7 +160,7 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
     let mut diagnosis = found.unwrap_or_else(|| case.trend());
     diagnosis.is_partial = facts.is_filtered && diagnosis.cause != Cause::NotAuthorized;
     diagnosis.busiest = case.busiest().map(|it| (it.topic.to_owned(), it.number));
-    diagnosis.held = partitions.map(|partition| partition.held).sum();
+    diagnosis.held = case.partitions().map(|partition| partition.held).sum();
     if diagnosis.held > 0 && diagnosis.cause != Cause::OpenTransaction {
         let held = counted(diagnosis.held, "more record");
         diagnosis
@@ -220,6 +221,16 @@ impl Diagnosis {
 }
 
 impl<'a> Case<'a> {
+    fn new(facts: &'a Facts<'a>, evidence: &'a Evidence, now: Duration) -> Self {
+        Self {
+            facts,
+            evidence,
+            now,
+            is_reading: evidence.is_reading(facts, now),
+            unread: facts.partitions.iter().map(|it| evidence.unread(it)).sum(),
+        }
+    }
+
     fn partitions(&self) -> Iter<'a, Partition<'a>> {
         self.facts.partitions.iter()
     }
@@ -286,6 +297,21 @@ impl<'a> Case<'a> {
     fn not_authorized(&self) -> Option<Diagnosis> {
         let (evidence, advice) = self.facts.refusal.as_ref()?;
         Some(problem(Cause::NotAuthorized, evidence.clone(), advice))
+    }
+
+    fn commit_refused(&self) -> Option<Diagnosis> {
+        let (at, reason, fix) = self.facts.refused_commit.as_ref()?;
+        let is_unresolved =
+            self.unread > 0 && self.evidence.last_commit <= Some(*at + SAMPLE_INTERVAL);
+        (is_unresolved && is_within(Some(*at), FRESH, self.now)).then(|| Diagnosis {
+            is_problem: true,
+            detail: Some("the broker refuses its commits".to_owned()),
+            advice: (!fix.is_empty()).then(|| sentence(fix)),
+            ..healthy(
+                Cause::NotCommitting,
+                format!("A commit was refused {}: {reason}.", self.ago(*at)),
+            )
+        })
     }
 
     /// After a while, it becomes a note.

@@ -7,7 +7,7 @@ use crate::api::share::ShareProgress;
 use crate::api::{GroupKind, counted};
 use crate::broker::diagnosis::backlog::BusyMembers;
 use crate::broker::diagnosis::evidence::PATIENCE;
-use crate::broker::diagnosis::facts::{Partition, distance};
+use crate::broker::diagnosis::facts::{Member, Partition, Presence, distance};
 use crate::broker::diagnosis::members::member_name;
 use crate::broker::diagnosis::{is_within, span};
 
@@ -119,16 +119,31 @@ impl<'a> Case<'a> {
         stall.min(self.evidence.reading_for(self.now))
     }
 
+    /// The workers of a queue own no partitions.
+    fn owner(&self, partition: &Partition<'_>) -> Option<&'a Member<'a>> {
+        self.facts
+            .roster
+            .get(partition.owner.filter(|_| partition.jobs.is_none())?)
+    }
+
+    /// Whether the partition's own consumer has committed lately, in any partition.
+    fn is_committing(&self, partition: &Partition<'_>) -> bool {
+        let last = match self.owner(partition) {
+            Some(member) if self.facts.kind != GroupKind::Line => {
+                self.evidence.members.last_commit(&member.id)
+            }
+            _ => self.evidence.last_commit,
+        };
+        is_within(last, LATE, self.now)
+    }
+
     /// Whether the stall is longer than the group's habits and timeouts explain.
     fn is_overdue(&self, partition: &Partition<'_>) -> bool {
         let evidence = self.evidence;
         let is_refetching = self.is_refetching(partition);
         let mut limit = evidence.patience(self.is_fetching(partition) && !is_refetching);
         // A consumer that neither commits nor retries may be working on one long batch.
-        if !is_refetching
-            && !evidence.commits_often()
-            && !is_within(evidence.last_commit, LATE, self.now)
-        {
+        if !is_refetching && !evidence.commits_often() && !self.is_committing(partition) {
             limit = limit.max(evidence.members.poll_window());
         }
         let batching = partition.fetch.filter(|fetch| fetch.min_bytes > 1);
@@ -177,6 +192,14 @@ impl<'a> Case<'a> {
         diagnosis.is_problem = stalled
             .clone()
             .any(|it| self.is_overdue(it) && !recently_busy.explains(it, self.stall(it)));
+        if let Some(member) = self.owner(partition) {
+            let words = format!(
+                "{} makes no progress in {partition}",
+                member_name(&member.id, &member.host)
+            );
+            diagnosis.evidence.push(format!("{words}."));
+            diagnosis.detail = Some(words);
+        }
         let others = stalled.clone().count() - 1;
         if others > 0 {
             let others = counted(others, "other partition");
@@ -189,7 +212,7 @@ impl<'a> Case<'a> {
 
     /// The readings that fit a stall.
     fn stall_advice(&self, partition: &Partition<'_>) -> &'static str {
-        let is_committing = is_within(self.evidence.last_commit, LATE, self.now);
+        let is_committing = self.is_committing(partition);
         let is_one_short = |it: &Partition<'_>| it.committed.is_none() || it.next + 1 >= it.end;
         if partition.jobs.is_some() {
             "The workers are connected, but ask for no jobs. See their logs."
@@ -329,7 +352,7 @@ impl<'a> Case<'a> {
         let has_peer = records.iter().any(|other| other * 10 >= own * 9);
         (lag_percent >= 80 && has_peer).then(|| {
             format!(
-                "{} has {lag_percent}% of the lag, but only {record_percent}% of the records.",
+                "{} has {lag_percent}% of the lag, but only {record_percent}% of the records",
                 member_name(&member.id, &member.host)
             )
         })
@@ -337,11 +360,40 @@ impl<'a> Case<'a> {
 
     fn falling_behind(&self, rates: String) -> Diagnosis {
         let Some(member) = self.slow_member() else {
-            return problem(Cause::FallingBehind, rates, &self.capacity_advice());
+            let detail = match self.idle_members() {
+                0 => "records arrive faster than they are consumed".to_owned(),
+                idle => format!(
+                    "no partition is assigned to {idle} of its {}",
+                    counted(self.facts.members, "member")
+                ),
+            };
+            return Diagnosis {
+                detail: Some(detail),
+                ..problem(Cause::FallingBehind, rates, &self.capacity_advice())
+            };
         };
         let mut diagnosis = problem(Cause::FallingBehind, rates, SLOW_MEMBER_ADVICE);
-        diagnosis.evidence.push(member);
+        diagnosis.evidence.push(format!("{member}."));
+        diagnosis.detail = Some(member);
         diagnosis
+    }
+
+    pub(super) fn idle_members(&self) -> usize {
+        let members = self.facts.roster.iter();
+        members
+            .filter(|it| it.presence == Presence::Idle && self.facts.kind != GroupKind::Share)
+            .count()
+    }
+
+    pub(super) fn idle_advice(&self) -> &'static str {
+        let is_uneven = self.facts.roster.iter().any(|it| it.partitions.len() > 1);
+        if is_uneven && self.facts.kind == GroupKind::Classic {
+            "The range assignor divides each topic by itself. Set partition.assignment.strategy to round-robin or cooperative-sticky in all members."
+        } else if is_uneven && self.facts.kind == GroupKind::Consumer {
+            "Set group.remote.assignor=uniform, and give all members the same subscription."
+        } else {
+            "Each partition goes to only one member. To share the work, add partitions; a consumer that needs every record needs its own group.id."
+        }
     }
 
     fn capacity_advice(&self) -> String {
@@ -349,6 +401,7 @@ impl<'a> Case<'a> {
             Some(partition) => format!(
                 "Most of the lag is in {partition}, which only one member can read. Make that consumer faster, or spread the keys more evenly; `mini-broker topics explain` shows how they are spread."
             ),
+            None if self.idle_members() > 0 => self.idle_advice().to_owned(),
             None if self.facts.kind != GroupKind::Share && self.facts.members >= self.facts.partitions.len() => {
                 "Make the consumers faster, or add partitions and then consumers. The group already has a member for each partition, so another would be idle.".to_owned()
             }

@@ -9,9 +9,11 @@ use super::scan::Scan;
 use crate::api::units::span;
 use crate::api::{Now, counted, quoted};
 use crate::auth::Resource;
-use crate::broker::diagnosis::Viewer;
+use crate::broker::diagnosis::answer::FRESH;
+use crate::broker::diagnosis::{Viewer, client_key};
 use crate::broker::registry::Topic;
 use crate::broker::usage::Client;
+use crate::murmur2::murmur2;
 
 /// A client that left earlier is listed, but causes no finding.
 const RECENT: Duration = Duration::from_hours(1);
@@ -67,6 +69,19 @@ impl Case<'_> {
         clients.iter().filter(is_recent).collect()
     }
 
+    pub(super) fn is_fresh(&self, at: Duration) -> bool {
+        at + FRESH > self.now.mono
+    }
+
+    /// Whether an application has read the topic. The page does not count.
+    pub(super) fn is_read(&self) -> bool {
+        !self.groups.is_empty() || self.readers.iter().any(|it| it.settings.protocol != "http")
+    }
+
+    pub(super) fn has_shared_group(&self) -> bool {
+        self.groups.iter().any(|it| it.row.members > 1)
+    }
+
     pub(super) fn shows_identities(&self) -> bool {
         self.viewer.may_know(Resource::Cluster)
     }
@@ -89,6 +104,12 @@ impl Case<'_> {
             )
         }
     }
+}
+
+/// The key by which groups and quotas know a client.
+pub(super) fn key_of(client: &Client) -> u64 {
+    let id = (client.settings.protocol == "kafka").then(|| murmur2(client.id.as_bytes()));
+    client_key(client.address, &client.user, id)
 }
 
 pub(super) fn host(client: &Client) -> String {

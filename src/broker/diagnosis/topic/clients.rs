@@ -1,36 +1,43 @@
 //! Who writes and reads a topic, and why records may not reach it or them.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 
-use super::case::{Case, NAMED_MAX, host, ranges};
+use super::case::{Case, NAMED_MAX, host, key_of, ranges};
 use super::report::Section::{Duplicates, Readers, Writers};
 use super::report::{ClientRow, Finding};
 use crate::api::{counted, quoted};
 use crate::auth::Resource;
-use crate::broker::Refusal;
-use crate::broker::diagnosis::lookups::client_key;
-use crate::broker::usage::{Client, LAST_PARTITION};
-use crate::murmur2::murmur2;
+use crate::broker::diagnosis::answer::Rank;
+use crate::broker::diagnosis::evidence::SAMPLE_INTERVAL;
+use crate::broker::usage::{Client, Clients, LAST_PARTITION};
+use crate::broker::{Broker, Refusal};
+use crate::fs::Fs;
 use crate::record::Isolation;
 
-/// Fewer connections may be restarts.
-const CHURN_CONNECTIONS_MIN: u64 = 10;
+/// The words by which frameworks name topics that are empty while all is well.
+const DEAD_LETTER_WORDS: [&str; 8] = [
+    "dlq",
+    "dlt",
+    "dead",
+    "deadletter",
+    "retry",
+    "error",
+    "errors",
+    "failed",
+];
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
     let mut found = refusals(case);
     if found.iter().all(|it| it.section != Writers) {
-        found.extend(never_written(case));
+        found.extend(never_written(case, broker));
     }
-    let writers = case.recent(&case.writers);
-    found.extend(writers.iter().find_map(|it| reconnects(case, it)));
-    found.extend(short_lived_writers(&writers));
-    found.extend(writers.iter().find_map(|it| unacknowledged(case, it)));
-    found.extend(unread(case));
+    found.extend(unread(case, broker));
     found.extend(case.groups.iter().flat_map(|it| it.findings.clone()));
     let mut readers = case.recent(&case.readers);
     readers.retain(|it| it.settings.group.is_none() && it.settings.protocol != "http");
     for reader in readers.iter().take(NAMED_MAX) {
-        found.push(without_group(case, reader));
+        found.push(rank_reader(case, reader, without_group(case, reader)));
         found.extend(rereads(case, reader));
     }
     found
@@ -74,7 +81,30 @@ pub(super) fn row(case: &Case<'_>, client: &Rc<Client>) -> ClientRow {
     }
 }
 
-fn never_written(case: &Case<'_>) -> Option<Finding> {
+fn is_for_dead_letters<F: Fs>(topic: &str, broker: &Broker<F>) -> bool {
+    let configs = &broker.groups.configs;
+    let name = topic.to_ascii_lowercase();
+    name.split(['.', '-', '_'])
+        .any(|word| DEAD_LETTER_WORDS.contains(&word))
+        || configs
+            .groups()
+            .any(|queue| configs.dead_letter_topic(queue) == Some(topic))
+}
+
+/// Whether a similar topic has writers, and whether it has readers. Topics that differ only in a
+/// number are siblings, not misspellings.
+fn use_of_similar<F: Fs>(case: &Case<'_>, name: &str, broker: &Broker<F>) -> Option<(bool, bool)> {
+    let letters = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");
+    let topic = broker
+        .store
+        .topics
+        .named(name.as_bytes())
+        .filter(|_| letters(name) != letters(&case.topic.name))?;
+    let has_any = |clients: &Clients| !clients.list().is_empty();
+    Some((has_any(&topic.usage.writers), has_any(&topic.usage.readers)))
+}
+
+fn never_written<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> {
     if !case.writers.is_empty() || !case.scan.unreadable.is_empty() {
         return None;
     }
@@ -82,7 +112,25 @@ fn never_written(case: &Case<'_>) -> Option<Finding> {
         let text = "The broker has seen no producer of this topic since it started.";
         return Some(Writers.fact("no_writers", text.to_owned()));
     }
+    if is_for_dead_letters(&case.topic.name, broker) {
+        let text =
+            "No record has ever been written to this topic, which is normal for dead letters.";
+        return Some(Writers.fact("never_written", text.to_owned()));
+    }
     let similar = case.viewer.suggest_topic(&case.topic.name);
+    let (rank, words) = match &similar {
+        Some(name)
+            if case.is_read() && matches!(use_of_similar(case, name, broker), Some((true, _))) =>
+        {
+            (
+                Rank::Notice,
+                format!(
+                    "has a consumer, but producers write to {name}, so one of the names may be misspelt"
+                ),
+            )
+        }
+        _ => (Rank::Note, "is empty".to_owned()),
+    };
     let similar = similar.map(|name| format!(" A topic with a similar name exists: {name}."));
     let text = format!(
         "No record has ever been written to this topic.{}",
@@ -90,7 +138,7 @@ fn never_written(case: &Case<'_>) -> Option<Finding> {
     );
     Some(Writers.warning("never_written", text).advise(
         "Check the producer's topic name and delivery errors, and that it calls flush() or close() before it exits: the broker cannot see records that stay in a client's buffer. `mini-broker status` lists clients that cannot connect.",
-    ))
+    ).brief(rank, &words))
 }
 
 fn refusals(case: &Case<'_>) -> Vec<Finding> {
@@ -119,58 +167,19 @@ fn refusals(case: &Case<'_>) -> Vec<Finding> {
     own.filter_map(finding).take(NAMED_MAX).collect()
 }
 
-/// Whether most of its connections have closed, after about one write each.
-fn is_short_lived(client: &Rc<Client>) -> bool {
-    let connections = client.connections.get();
-    client.settings.protocol != "http"
-        && client.writes.get() < 2 * connections
-        && 2 * (Rc::weak_count(client) as u64) < connections
-}
-
-fn churn(text: String) -> Finding {
-    Writers.warning("connection_per_write", text).advise(
-        "Create one producer and reuse it. A new one for each record is slow, cannot batch, and gives no order between its records and the next producer's.",
-    )
-}
-
-fn reconnects(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
-    let connections = client.connections.get();
-    (connections >= CHURN_CONNECTIONS_MIN && is_short_lived(client)).then(|| {
-        churn(format!(
-            "{} opens a new connection for almost every record or batch: {} for {}.",
-            case.name(client),
-            counted(connections, "connection"),
-            counted(client.writes.get(), "write")
-        ))
-    })
-}
-
-/// Java and kafka-python give each producer of a process a new client id.
-fn short_lived_writers(writers: &[&Rc<Client>]) -> Option<Finding> {
-    let count = writers.iter().filter(|it| is_short_lived(it)).count();
-    (count as u64 >= CHURN_CONNECTIONS_MIN).then(|| {
-        churn(format!(
-            "{} each connected, wrote once and left, as when an application creates a new producer for every record.",
-            counted(count, "producer")
-        ))
-    })
-}
-
-fn unacknowledged(case: &Case<'_>, client: &Client) -> Option<Finding> {
-    (client.settings.acks == Some(0)).then(|| {
-        let text = format!(
-            "{} writes with acks=0, so it does not notice when a record is refused or lost on the way.",
-            case.name(client)
-        );
-        Writers.fact("acks_0", text).advise("Set acks=all if every record matters.")
-    })
-}
-
-fn unread(case: &Case<'_>) -> Option<Finding> {
+fn unread<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> {
     if !case.readers.is_empty() || !case.groups.is_empty() {
         return None;
     }
     let similar = case.viewer.suggest_topic(&case.topic.name);
+    let meant = similar.as_deref().filter(|name| {
+        !case.writers.is_empty() && matches!(use_of_similar(case, name, broker), Some((_, true)))
+    });
+    let rank = meant.map(|_| Rank::Notice);
+    let words = format!(
+        "has a producer, but consumers read {}, so one of the names may be misspelt",
+        meant.unwrap_or_default()
+    );
     let similar = similar.map(|name| format!(" A topic with a similar name exists: {name}."));
     let text = format!(
         "The broker has seen no consumer of this topic since it started.{}",
@@ -178,7 +187,7 @@ fn unread(case: &Case<'_>) -> Option<Finding> {
     );
     Some(Readers.fact("no_readers", text).advise(
         "If one is running, check its topic name, and that it polls. `mini-broker status` lists refused clients.",
-    ))
+    ).brief(rank, &words))
 }
 
 fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
@@ -188,11 +197,7 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
         "read"
     };
     let mut sentences = vec![format!("{} {verb} without a group.", case.name(client))];
-    let key = client_key(
-        client.address,
-        &client.user,
-        Some(murmur2(client.id.as_bytes())),
-    );
+    let key = key_of(client);
     if let Some(group) = case.groups.iter().find(|it| it.clients.contains(&key)) {
         sentences = vec![format!(
             "{} {verb} either without a group, or for {}, which has a client with the same id and host.",
@@ -233,7 +238,52 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
     finding
 }
 
-fn rereads(case: &Case<'_>, client: &Client) -> Option<Finding> {
+/// Whether it is an application that certainly belongs to no group with members.
+fn is_standalone(case: &Case<'_>, client: &Client) -> bool {
+    let mut groups = case.groups.iter().filter(|it| it.row.members > 0);
+    client.settings.protocol == "kafka" && !groups.any(|it| it.clients.contains(&key_of(client)))
+}
+
+/// Ranks a reader without a group. One that has disconnected may have been a look with a tool.
+fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Finding {
+    let (start, began) = (client.start.get(), client.seen.get());
+    if !is_standalone(case, client) || !case.is_fresh(began) {
+        return finding;
+    }
+    let readers = case
+        .readers
+        .iter()
+        .filter(|it| it.settings.group == client.settings.group);
+    let read: HashSet<u32> = readers.flat_map(|it| it.partitions()).collect();
+    let unread = case
+        .scan
+        .rows
+        .iter()
+        .filter(|row| !read.contains(&row.partition.min(LAST_PARTITION)));
+    let missed: u64 = unread.map(|row| row.records).sum();
+    if missed > 0 && client.is_connected() && began + SAMPLE_INTERVAL <= case.now.mono {
+        let words = format!(
+            "has a consumer that reads only partition {}, and misses {} in the others",
+            ranges(&client.partitions()),
+            counted(missed, "record")
+        );
+        return finding
+            .advise("Assign all partitions, or subscribe with a group.id.")
+            .brief(Rank::Notice, &words);
+    }
+    let gets_nothing = start.ahead == 0 && case.writers.iter().all(|it| it.seen.get() <= began);
+    let has_skipped = start.skipped > start.ahead && (gets_nothing || client.is_connected());
+    let words = format!(
+        "has a consumer that started at the end, and skipped {}",
+        counted(start.skipped, "older record")
+    );
+    finding.brief(
+        has_skipped.then_some(Rank::notice_if(gets_nothing && client.is_connected())),
+        &words,
+    )
+}
+
+fn rereads(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
     let (start, connections) = (client.start.get(), client.connections.get());
     let is_repeated = connections > 1 && start.skipped == 0 && start.ahead > 0;
     (is_repeated && client.settings.protocol == "kafka").then(|| {
@@ -242,6 +292,14 @@ fn rereads(case: &Case<'_>, client: &Client) -> Option<Finding> {
             case.name(client),
             counted(connections, "time")
         );
-        Duplicates.fact("reader_starts_over", text).advise("To resume or to share the work, subscribe with a group.id, and commit.")
+        let has_restarted = connections > Rc::weak_count(client) as u64;
+        let is_ranked = has_restarted && case.groups.is_empty() && case.is_fresh(client.seen.get());
+        Duplicates
+            .fact("reader_starts_over", text)
+            .advise("To resume or to share the work, subscribe with a group.id, and commit.")
+            .brief(
+                is_ranked.then_some(Rank::notice_if(client.is_connected())),
+                "has a consumer without a group, which reads the same records at each start",
+            )
     })
 }

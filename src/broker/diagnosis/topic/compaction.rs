@@ -6,6 +6,7 @@ use super::report::Section::Lifetime;
 use super::retention::roll_limits;
 use crate::api::counted;
 use crate::api::units::duration_in_words;
+use crate::broker::diagnosis::answer::Rank;
 use crate::storage::LogConfig;
 
 /// Keys count as unique if at most one record in so many is removable. Retries repeat a few even then.
@@ -18,13 +19,16 @@ pub(super) fn findings(case: &Case<'_>, config: &LogConfig) -> Vec<Finding> {
     if config.compacts_now() {
         found.extend(unique_keys(case, config, superseded));
         found.extend(contents(case, config, superseded));
-        found.extend(backlog(case, config));
+        found.extend(backlog(case, config, superseded));
     } else if !config.cleanup.compacts() && superseded + sample.tombstones > 0 {
         let text = format!(
             "The topic is not compacted (cleanup.policy={}), so neither a newer value nor a tombstone removes a key's older records.",
             config.cleanup.word()
         );
-        found.push(Lifetime.fact("not_compacted", text));
+        found.push(Lifetime.fact("not_compacted", text).brief(
+            (sample.tombstones > 0).then_some(Rank::Note),
+            "gets tombstones, which delete nothing without cleanup.policy=compact",
+        ));
     }
     found
 }
@@ -47,7 +51,10 @@ fn removed(case: &Case<'_>) -> Option<Finding> {
             "Compaction has removed {}, which leaves gaps in the offsets. cleanup.policy=compact keeps only the last record of each key, and none after a tombstone.",
             counted(gaps, "record")
         );
-        Lifetime.fact("deleted_by_compaction", text)
+        Lifetime.fact("deleted_by_compaction", text).brief(
+            case.is_read().then_some(Rank::Note),
+            "keeps only the last record of each key (cleanup.policy=compact)",
+        )
     })
 }
 
@@ -73,7 +80,10 @@ fn unique_keys(case: &Case<'_>, config: &LogConfig, superseded: u64) -> Option<F
     let advice = format!(
         "To keep less, key each record by the entity that it updates, send tombstones, or {expiry}."
     );
-    Some(Lifetime.fact("unique_keys", text).advise(&advice))
+    Some(Lifetime.fact("unique_keys", text).advise(&advice).brief(
+        (gaps(case) == 0).then_some(Rank::Note),
+        "does not shrink by compaction, because its keys do not repeat",
+    ))
 }
 
 fn contents(case: &Case<'_>, config: &LogConfig, superseded: u64) -> Vec<Finding> {
@@ -95,21 +105,37 @@ fn contents(case: &Case<'_>, config: &LogConfig, superseded: u64) -> Vec<Finding
             counted(sample.tombstones, "tombstone"),
             duration_in_words(config.delete_retention_ms)
         );
-        found.push(Lifetime.fact("tombstones", text));
+        found.push(Lifetime.fact("tombstones", text).brief(
+            (superseded == 0).then_some(Rank::Note),
+            "keeps tombstones for delete.retention.ms, and until the next compaction after that",
+        ));
     }
     if sample.false_tombstones > 0 {
         let text = format!(
             "The value is empty or the text \"null\" in {}. That is not a tombstone: only a null value deletes a key.",
             case.of_sample(sample.false_tombstones)
         );
-        found.push(Lifetime.warning("not_tombstones", text));
+        found.push(
+            Lifetime
+                .warning("not_tombstones", text)
+                .advise("To delete a key, send a null value.")
+                .brief(
+                    Rank::Notice,
+                    "keeps keys whose values only look like tombstones",
+                ),
+        );
     }
     if sample.keyless > 0 {
         let text = format!(
             "Compaction will delete the records without a key: {}.",
             case.of_sample(sample.keyless)
         );
-        found.push(Lifetime.warning("compaction_without_keys", text));
+        found.push(
+            Lifetime
+                .warning("compaction_without_keys", text)
+                .advise("To keep them, set cleanup.policy=delete.")
+                .brief(Rank::Problem, "is compacted, but has records without keys"),
+        );
     }
     if config.cleanup.deletes() && (config.retention_ms >= 0 || config.retention_bytes >= 0) {
         let text =
@@ -119,7 +145,9 @@ fn contents(case: &Case<'_>, config: &LogConfig, superseded: u64) -> Vec<Finding
     found
 }
 
-fn backlog(case: &Case<'_>, config: &LogConfig) -> Vec<Finding> {
+fn backlog(case: &Case<'_>, config: &LogConfig, superseded: u64) -> Vec<Finding> {
+    // Compaction that has removed records is known to work.
+    let rank = (superseded > 0 && gaps(case) == 0).then_some(Rank::Note);
     let (backlogs, mut found) = (&case.scan.backlogs, Vec::new());
     if backlogs.iter().any(|it| it.is_stopped) {
         let text =
@@ -127,7 +155,8 @@ fn backlog(case: &Case<'_>, config: &LogConfig) -> Vec<Finding> {
         found.push(
             Lifetime
                 .warning("compaction_stopped", text.to_owned())
-                .advise("The broker's log has the reason."),
+                .advise("The broker's log has the reason.")
+                .brief(Rank::Problem, "is no longer compacted"),
         );
     }
     let active: u64 = backlogs.iter().map(|it| it.active_offsets).sum();
@@ -140,7 +169,7 @@ fn backlog(case: &Case<'_>, config: &LogConfig) -> Vec<Finding> {
         found.push(
             Lifetime
                 .fact("compaction_awaits_roll", text)
-                .advise("To compact sooner, lower max.compaction.lag.ms."),
+                .advise("To compact sooner, lower max.compaction.lag.ms.").brief(rank, "still has old values of its keys, because their segment is active (segment.ms)"),
         );
     }
     let held: u64 = backlogs.iter().map(|it| it.held_offsets).sum();
@@ -156,7 +185,10 @@ fn backlog(case: &Case<'_>, config: &LogConfig) -> Vec<Finding> {
             counted(held, "record"),
             age.unwrap_or_default()
         );
-        found.push(Lifetime.fact("compaction_awaits_lag", text));
+        found.push(Lifetime.fact("compaction_awaits_lag", text).brief(
+            rank,
+            "still has old values of its keys, because they are too new to compact",
+        ));
     }
     let dirty = || backlogs.iter().filter_map(|it| it.dirtiness);
     if let Some(waiting) = dirty().find(|it| !it.is_due) {
@@ -167,7 +199,7 @@ fn backlog(case: &Case<'_>, config: &LogConfig) -> Vec<Finding> {
         found.push(
             Lifetime
                 .fact("compaction_awaits_ratio", text)
-                .advise("Lower that ratio, or set max.compaction.lag.ms."),
+                .advise("Lower that ratio, or set max.compaction.lag.ms.").brief((superseded > 0).then_some(Rank::Note), "still has old values of its keys, because too little has changed to compact it"),
         );
     }
     if dirty().any(|it| it.is_due) {

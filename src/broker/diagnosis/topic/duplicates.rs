@@ -1,14 +1,25 @@
 //! Whether records are stored twice, or only delivered twice.
 
+use std::collections::HashMap;
+
 use super::case::Case;
 use super::report::Finding;
 use super::report::Section::Duplicates;
 use super::sample::Content;
 use crate::api::counted;
+use crate::broker::Broker;
+use crate::broker::diagnosis::answer::Rank;
+use crate::broker::diagnosis::evidence::SAMPLE_INTERVAL;
+use crate::broker::usage::LAST_PARTITION;
+use crate::fs::Fs;
+
+/// Equal records count as duplicates among so many values, with at most so many copies of each.
+const DISTINCT_VALUES_MIN: usize = 10;
+const COPIES_MAX: u64 = 4;
 
 const IDEMPOTENCE: &str = "Set enable.idempotence=true in the producer.";
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
     let copied = case.sample.contents.iter().filter(|it| it.copies > 0);
     let (retries, repeats): (Vec<&Content>, Vec<&Content>) =
         copied.partition(|it| it.looks_retried);
@@ -23,6 +34,7 @@ pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
         unique,
         not_idempotent(case),
         several_groups(case),
+        workers_without_group(case, broker),
     ];
     found.into_iter().flatten().collect()
 }
@@ -46,7 +58,11 @@ fn retried(case: &Case<'_>, contents: &[&Content]) -> Option<Finding> {
     Some(
         Duplicates
             .warning("retried_records", text)
-            .advise(IDEMPOTENCE),
+            .advise(IDEMPOTENCE)
+            .brief(
+                Rank::Problem,
+                "has records that a producer without idempotence has retried and stored twice",
+            ),
     )
 }
 
@@ -60,7 +76,15 @@ fn repeated(case: &Case<'_>, contents: &[&Content]) -> Option<Finding> {
         "The topic stores duplicates with the same key and value: {}. {reason} The broker cannot know whether that is intended.",
         copies(case, contents)?
     );
-    Some(Duplicates.fact("repeated_records", text))
+    // Values such as states and measurements recur by themselves, under any key and many times.
+    let sample = case.sample;
+    let copies: u64 = contents.iter().map(|it| it.copies).sum();
+    let are_distinctive = sample.values.len() >= DISTINCT_VALUES_MIN
+        && 10 * sample.values.len() >= 9 * sample.contents.len()
+        && copies <= COPIES_MAX * contents.len() as u64;
+    Some(Duplicates.fact("repeated_records", text)
+        .advise("Look for a second producer, a rerun or a retry, and set enable.idempotence=true. That does not cover a second send(), so consumers must then detect repeats by an id.")
+        .brief(are_distinctive.then_some(Rank::notice_if(copies > COPIES_MAX)), "has records that producers sent more than once"))
 }
 
 fn not_idempotent(case: &Case<'_>) -> Option<Finding> {
@@ -81,6 +105,58 @@ fn several_groups(case: &Case<'_>) -> Option<Finding> {
             "The topic has {}, and each gets every record. Consumers share the work, and resume after a restart, only if they have the same group.id.",
             counted(case.groups.len(), "group")
         );
-        Duplicates.fact("several_groups", text)
+        let finding = Duplicates.fact("several_groups", text);
+        let Some((one, other)) = numbered_groups(case) else {
+            return finding;
+        };
+        let words = format!("is read under a new group.id by each instance or start, such as {one} and {other}");
+        finding
+            .advise("Give all instances of an application the same, fixed group.id.")
+            .brief(Rank::Notice, &words)
     })
+}
+
+/// Two active groups whose names differ only from their first numbered part on.
+fn numbered_groups<'c>(case: &'c Case<'_>) -> Option<(&'c str, &'c str)> {
+    let mut seen = HashMap::new();
+    let mut active = case.groups.iter().filter(|it| !it.clients.is_empty());
+    active.find_map(|group| {
+        let name = &*group.row.group;
+        let (before, _) = name.split_once(|c: char| c.is_ascii_digit())?;
+        let stem = before.trim_end_matches(|c: char| c.is_ascii_hexdigit());
+        // Tools generate their names on purpose, and a new version gets a new group.
+        let is_intended = stem == "console-consumer-" || stem.ends_with("-v");
+        Some((seen.insert(stem, name).filter(|_| !is_intended)?, name))
+    })
+}
+
+fn workers_without_group<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> {
+    // A Fetch names no group, so each group accounts for one reader of a partition.
+    let active = case.groups.iter().filter(|it| !it.clients.is_empty());
+    let with_members = active.clone().filter(|it| it.row.members > 0).count();
+    let explained = with_members + (active.count() - with_members).saturating_sub(1);
+    let is_member = |connection| {
+        let group = broker.observations.readers.get(&connection);
+        group.is_some_and(|group| broker.groups.live_kind(group).is_some())
+    };
+    let readers = (0..=LAST_PARTITION)
+        .zip(&case.topic.partitions)
+        .map(|(number, &key)| {
+            let (mut all, mut others) = (0_usize, 0);
+            for fetch in broker.store.waiters.fetches.of_partition(key) {
+                if fetch.at + fetch.max_wait + SAMPLE_INTERVAL >= case.now.mono {
+                    all += 1;
+                    others += usize::from(!is_member(fetch.connection));
+                }
+            }
+            (all.saturating_sub(explained).min(others), number)
+        });
+    let (count, number) = readers.max().filter(|(count, _)| *count > 1)?;
+    let text = format!(
+        "{} fetch partition {number} without being members of a group, so each gets every record.",
+        counted(count, "consumer")
+    );
+    Some(Duplicates.fact("workers_without_group", text)
+        .advise("To share the work, give them the same group.id, and use subscribe(), not assign().")
+        .brief(Rank::Notice, "delivers the same records to several consumers that are in no group"))
 }

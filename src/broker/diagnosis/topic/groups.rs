@@ -92,6 +92,10 @@ impl<F: Fs> Broker<F> {
             counted(sample.records, "sampled record")
         ));
         if matches!(diagnosis.cause, Cause::FallingBehind | Cause::CatchingUp) {
+            diagnosis.detail = Some(format!(
+                "the hot key \"{}\" puts most of the load on {topic}/{number}",
+                key.text
+            ));
             diagnosis.advice = Some(HOT_KEY_ADVICE.to_owned());
         }
         Some(())

@@ -10,6 +10,7 @@ mod duplicates;
 mod groups;
 mod order;
 mod partitioners;
+mod producers;
 mod report;
 mod retention;
 mod sample;
@@ -57,14 +58,42 @@ pub(crate) struct Inspection {
     scan: Scan,
     last_group: Option<Rc<[u8]>>,
     groups: Vec<Group>,
+    /// The groups that are left to consider, the next one last. `None` considers all.
+    candidates: Option<Vec<Rc<[u8]>>>,
+    /// The sample is smaller by this factor.
+    divisor: u64,
 }
 
 impl Inspection {
     pub(crate) fn new(topic: &[u8]) -> Self {
         Self {
             topic: topic.to_owned(),
+            divisor: 1,
             ..Self::default()
         }
+    }
+
+    /// For one of several topics in a short answer.
+    pub(in crate::broker) fn bounded(
+        topic: &[u8],
+        mut candidates: Vec<Rc<[u8]>>,
+        divisor: u64,
+    ) -> Self {
+        candidates.reverse();
+        Self {
+            candidates: Some(candidates),
+            divisor,
+            ..Self::new(topic)
+        }
+    }
+
+    pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = &Rc<[u8]>> {
+        self.groups.iter().map(|group| &group.name)
+    }
+
+    pub(in crate::broker) fn omitted_groups(&self) -> Option<String> {
+        (self.groups.len() == GROUPS_MAX)
+            .then(|| format!("any groups after the first {GROUPS_MAX}"))
     }
 }
 
@@ -81,7 +110,9 @@ impl<F: Fs> Broker<F> {
         if inspection.uuid != Some(topic.uuid) {
             *inspection = Inspection {
                 uuid: Some(topic.uuid),
-                scan: Scan::new(&self.store, topic),
+                scan: Scan::new(&self.store, topic, inspection.divisor),
+                candidates: inspection.candidates.take(),
+                divisor: inspection.divisor,
                 ..Inspection::new(&inspection.topic)
             };
         }
@@ -102,7 +133,10 @@ impl<F: Fs> Broker<F> {
         let (_, topic) = self.store.find_topic(&inspection.topic)?;
         let groups = &mut inspection.groups;
         while groups.len() < GROUPS_MAX
-            && let Some(name) = viewer.next_group(inspection.last_group.as_deref())
+            && let Some(name) = inspection.candidates.as_mut().map_or_else(
+                || viewer.next_group(inspection.last_group.as_deref()),
+                Vec::pop,
+            )
         {
             work::charge(work::CALL);
             inspection.last_group = Some(Rc::clone(&name));
@@ -143,7 +177,8 @@ impl<F: Fs> Broker<F> {
     }
 
     fn topic_findings(&self, case: &Case<'_>, access: Access) -> Vec<Finding> {
-        let mut found = clients::findings(case);
+        let mut found = clients::findings(case, self);
+        found.extend(producers::findings(case, self));
         if !case.scan.unreadable.is_empty() {
             let text = format!(
                 "Partition {} is offline or damaged.",
@@ -154,7 +189,7 @@ impl<F: Fs> Broker<F> {
         }
         found.extend(transactions::findings(case, self));
         found.extend(order::findings(case));
-        found.extend(duplicates::findings(case));
+        found.extend(duplicates::findings(case, self));
         if access.settings {
             let config = self
                 .store

@@ -4,11 +4,16 @@ use super::case::{Case, ranges};
 use super::partitioners::Partitioner;
 use super::report::Finding;
 use super::report::Section::Order;
-use super::sample::Key;
+use super::sample::{Key, Sample};
 use crate::api::counted;
+use crate::broker::diagnosis::answer::Rank;
 
 /// Fewer records show no distribution.
 pub(super) const SKEW_RECORDS_MIN: u64 = 20;
+/// With fewer records, a sticky partitioner has not had the time to spread them.
+const EXTREME_SKEW_RECORDS_MIN: u64 = 200;
+/// Concurrent producers overtake each other by less. A retry waits for longer.
+const INVERSION_MS_MIN: i64 = 50;
 /// Fewer keys could match a partitioner by chance.
 const MATCHED_KEYS_MIN: usize = 8;
 /// The limits of the search for the partitioners that placed the keys.
@@ -16,6 +21,7 @@ const MATCHED_KEYS_MAX: usize = 100;
 const EARLIER_PARTITIONS_MAX: u32 = 1024;
 
 pub(super) const HOT_KEY_ADVICE: &str = "More consumers or partitions do not help, because one key goes to one partition, and so to one member of a group. Choose a key with more values, add a suffix to this key if its order does not matter, or make its processing faster.";
+const PARTITIONER_ADVICE: &str = "Use one partitioner that hashes the key in all producers. In librdkafka, partitioner=murmur2_random matches Java.";
 const GROWTH_ADVICE: &str = "Existing records do not move. Let consumers finish the older records first, or copy the topic into a new one.";
 
 pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
@@ -25,7 +31,9 @@ pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
     } else {
         vec![
             keyless(case),
-            split_keys(case).or_else(|| stable_keys(case)),
+            split_keys(case)
+                .or_else(|| changed_partitioner(case))
+                .or_else(|| stable_keys(case)),
             grown(case),
             hot_key(case),
             skew(case),
@@ -46,7 +54,14 @@ fn keyless(case: &Case<'_>) -> Option<Finding> {
             case.of_sample(case.sample.keyless),
             counted(case.topic.partition_count(), "partition")
         );
-        Order.fact("records_without_keys", text).advise("Give records that must stay in order the same key.")
+        let used = case.scan.rows.iter().filter(|row| row.records > 0).count();
+        Order
+            .fact("records_without_keys", text)
+            .advise("Give records that must stay in order the same key.")
+            .brief(
+                (used > 1 && case.is_read()).then_some(Rank::Note),
+                &format!("spreads records without keys over {}, so consumers get them in no fixed order", counted(used, "partition")),
+            )
     })
 }
 
@@ -73,7 +88,7 @@ fn split_keys(case: &Case<'_>) -> Option<Finding> {
     let recorded_before = case.topic.usage.grown.map(|(_, before)| before);
     let (reason, advice) = split_reason(&split, case.topic.partition_count(), recorded_before);
     let text = format!(
-        "Records of the same key lie in several partitions, so they can be consumed out of order: {} of {}, such as \"{}\" in partitions {}. {reason}",
+        "Records of the same key lie in several partitions, so they can be consumed out of order: {} of {}, such as \"{}\" in partitions {}. That is because {reason}.",
         split.len(),
         counted(keys.len(), "sampled key"),
         example.text,
@@ -82,51 +97,93 @@ fn split_keys(case: &Case<'_>) -> Option<Finding> {
     Some(
         Order
             .warning("keys_in_several_partitions", text)
-            .advise(advice),
+            .advise(advice)
+            .brief(
+                Rank::Problem,
+                &format!("has keys in several partitions, because {reason}"),
+            ),
     )
 }
 
+/// The reason continues a sentence after "because".
 /// `recorded_before` is the number of partitions before the last addition, if the broker saw one.
 fn split_reason(keys: &[&Key], count: u32, recorded_before: Option<u32>) -> (String, &'static str) {
-    let advice = "Use one partitioner that hashes the key in all producers. In librdkafka, partitioner=murmur2_random matches Java.";
-    for one in Partitioner::ALL {
-        let fits = |other, partitions| is_placed_by(keys, &[(one, count), (other, partitions)]);
-        if let Some(other) = Partitioner::ALL.into_iter().find(|&it| fits(it, count)) {
-            let (one, other) = (one.name(), other.name());
-            return (
-                format!("Their places match two different partitioners: {one} and {other}."),
-                advice,
-            );
+    let pairs = Partitioner::ALL
+        .into_iter()
+        .flat_map(|one| Partitioner::ALL.map(|other| (one, other)));
+    let fitting = |before| {
+        pairs
+            .clone()
+            .find(|&(one, other)| is_placed_by(keys, &[(one, count), (other, before)]))
+    };
+    // A known addition is no guess, so a few keys are enough.
+    if let Some(before) = recorded_before
+        && Partitioner::ALL
+            .into_iter()
+            .any(|it| matches_places(keys, &[(it, count), (it, before)]))
+    {
+        return (
+            format!("partitions were added, from {before} to {count}"),
+            GROWTH_ADVICE,
+        );
+    }
+    if let Some((one, other)) = fitting(count) {
+        return (two_partitioners(one, other), PARTITIONER_ADVICE);
+    }
+    // Only the places are known, and a copy leaves the same ones as an addition before a restart.
+    let mut counts = 1..count.min(EARLIER_PARTITIONS_MAX);
+    if let Some((before, (one, other))) = counts.find_map(|it| Some((it, fitting(it)?))) {
+        if one != other {
+            return (two_partitioners(one, other), PARTITIONER_ADVICE);
         }
-        // A known addition is no guess, so a few keys are enough.
-        let known = recorded_before.filter(|&it| matches_places(keys, &[(one, count), (one, it)]));
-        let guessed = || (1..count.min(EARLIER_PARTITIONS_MAX)).find(|&it| fits(one, it));
-        if let Some(before) = known.or_else(guessed) {
-            let reason = format!(
-                "Their places match one partitioner before and after partitions were added, from {before} to {count}."
-            );
-            return (reason, GROWTH_ADVICE);
-        }
+        let reason = format!(
+            "some were placed for {} instead of {count}: by a copy that kept its source's partitions, by a producer, or before the topic grew",
+            counted(before, "partition")
+        );
+        return (reason, GROWTH_ADVICE);
     }
     let is_everywhere =
         |key: &&Key| key.partitions.len() > 2 && key.partitions.len() == count as usize;
     let reason = if keys.iter().all(is_everywhere) {
-        "Each is in all partitions, as when a producer ignores the key: with a round-robin, random or least-bytes partitioner, or with explicit partitions."
+        "a producer ignores the key: it has a round-robin, random or least-bytes partitioner, or sets the partition itself"
     } else {
-        "Either producers use different partitioners, one ignores the key or sets the partition itself, or partitions were added."
+        "producers or a copy use different partitioners, or one ignores the key or sets the partition itself"
     };
-    (reason.to_owned(), advice)
+    (reason.to_owned(), PARTITIONER_ADVICE)
 }
 
-fn default_partitioner(case: &Case<'_>) -> Option<Partitioner> {
-    let (all, count) = (&case.sample.keys, case.topic.partition_count());
-    let keys: Vec<&Key> = all
-        .iter()
-        .step_by(all.len() / MATCHED_KEYS_MAX + 1)
-        .collect();
+fn two_partitioners(one: Partitioner, other: Partitioner) -> String {
+    format!(
+        "they were placed by two different partitioners: {} and {}",
+        one.name(),
+        other.name()
+    )
+}
+
+fn partitioner_of(sample: &Sample, count: u32) -> Option<Partitioner> {
+    let step = sample.keys.len() / MATCHED_KEYS_MAX + 1;
+    let keys: Vec<&Key> = sample.keys.iter().step_by(step).collect();
     Partitioner::ALL
         .into_iter()
         .find(|&it| is_placed_by(&keys, &[(it, count)]))
+}
+
+fn default_partitioner(case: &Case<'_>) -> Option<Partitioner> {
+    partitioner_of(case.sample, case.topic.partition_count())
+}
+
+/// In a large topic, the sample may hold only the records of the later producer.
+fn changed_partitioner(case: &Case<'_>) -> Option<Finding> {
+    let now = default_partitioner(case)?;
+    let earlier = partitioner_of(&case.scan.oldest_records, case.topic.partition_count())
+        .filter(|it| *it != now)?;
+    let text = format!(
+        "The oldest keys were placed by {}, and the newest by {}.",
+        earlier.name(),
+        now.name()
+    );
+    Some(Order.warning("partitioner_changed", text).advise(PARTITIONER_ADVICE)
+        .brief(Rank::Notice, "was written with two partitioners, so a key's records can be consumed out of order"))
 }
 
 fn stable_keys(case: &Case<'_>) -> Option<Finding> {
@@ -147,7 +204,25 @@ fn grown(case: &Case<'_>) -> Option<Finding> {
         case.ago(at),
         case.topic.partition_count()
     );
-    Some(Order.fact("partitions_added", text))
+    let sample = case.sample;
+    // Keys that the sample has in several partitions are a finding of their own.
+    let may_have_moved = !sample.keys.is_empty() && sample.placements == sample.keys.len() as u64;
+    let has_moved = case.scan.is_partial
+        && case
+            .scan
+            .rows
+            .iter()
+            .any(|row| row.partition >= before && row.records > 0);
+    let rank = (may_have_moved && case.is_fresh(at)).then_some(Rank::notice_if(has_moved));
+    Some(
+        Order
+            .fact("partitions_added", text)
+            .advise(GROWTH_ADVICE)
+            .brief(
+                rank,
+                "got more partitions, so a key's new records can overtake its older ones",
+            ),
+    )
 }
 
 /// Whether a part is at least twice an even share, or three quarters of all.
@@ -176,7 +251,13 @@ fn hot_key(case: &Case<'_>) -> Option<Finding> {
                 ""
             }
         );
-        Order.warning("hot_key", text).advise(HOT_KEY_ADVICE)
+        let rank = case
+            .has_shared_group()
+            .then_some(Rank::notice_if(2 * key.records > sample.records));
+        Order.warning("hot_key", text).advise(HOT_KEY_ADVICE).brief(
+            rank,
+            "has a hot key, which only one member of a group can process",
+        )
     })
 }
 
@@ -198,7 +279,7 @@ fn skew(case: &Case<'_>) -> Option<Finding> {
             counted(sample.keys.len(), "distinct key")
         )
     } else if default_partitioner(case).is_none() {
-        " The keys' places match no common partitioner: a producer sets the partition itself or has a custom partitioner, or partitions were added.".to_owned()
+        " The keys' places match no common partitioner: a producer sets the partition itself or has a custom partitioner, or they were placed for another number of partitions.".to_owned()
     } else {
         " Its keys have more records than the others.".to_owned()
     };
@@ -211,7 +292,16 @@ fn skew(case: &Case<'_>) -> Option<Finding> {
         counted(total, "record"),
         idle.unwrap_or_default()
     );
-    Some(Order.fact("uneven_partitions", text))
+    let is_extreme = total >= EXTREME_SKEW_RECORDS_MIN
+        && (2 * empty >= rows.len() || largest.records / 4 >= total / 5);
+    let is_ranked = case.has_shared_group() && !reason.is_empty() && hot_key(case).is_none();
+    let words = format!("gives some members of a group little or nothing to do.{reason}");
+    Some(
+        Order
+            .fact("uneven_partitions", text)
+            .advise("Use a key with many values, and let the partitioner choose the partition.")
+            .brief(is_ranked.then_some(Rank::notice_if(is_extreme)), &words),
+    )
 }
 
 fn backwards(case: &Case<'_>) -> Option<Finding> {
@@ -230,7 +320,34 @@ fn backwards(case: &Case<'_>) -> Option<Finding> {
             ""
         }
     );
-    Some(Order.fact("timestamps_out_of_order", text))
+    let inversion_ms = case.sample.key_inversion_ms;
+    let is_one_sequence = case.topic.partition_count() == 1 && case.sample.keys.is_empty();
+    let rank = (inversion_ms > 0 || is_one_sequence)
+        .then_some(Rank::notice_if(inversion_ms >= INVERSION_MS_MIN));
+    let reason = match case.writers.as_slice() {
+        [only] if only.connections.get() == 1 && !retries => {
+            "the application sent them in that order"
+        }
+        [only] if only.connections.get() == 1 => {
+            "a producer without idempotence retried, or sent them in that order"
+        }
+        _ if retries => "several producers write them, or one without idempotence retried",
+        _ => "several producers write them",
+    };
+    let records = if is_one_sequence {
+        "records"
+    } else {
+        "records of a key"
+    };
+    Some(
+        Order
+            .fact("timestamps_out_of_order", text)
+            .advise("Send each key from one producer and thread, with enable.idempotence=true.")
+            .brief(
+                rank,
+                &format!("stores older {records} after newer ones: {reason}"),
+            ),
+    )
 }
 
 fn several_writers(case: &Case<'_>) -> Option<Finding> {

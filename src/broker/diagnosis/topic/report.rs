@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::auth::shell_command;
+use crate::broker::diagnosis::answer::{Concern, Rank, first_sentence};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicReport {
@@ -79,6 +80,25 @@ pub(super) struct Finding {
     text: String,
     pub(super) advice: Option<String>,
     pub(super) command: Option<String>,
+    /// See [`Self::brief`].
+    #[serde(skip)]
+    brief: Option<(Rank, String)>,
+}
+
+impl TopicReport {
+    pub(in crate::broker) fn into_concerns(self) -> impl Iterator<Item = Concern> {
+        let topic = self.topic;
+        self.findings.into_iter().filter_map(move |finding| {
+            let (rank, words) = finding.brief?;
+            Some(Concern {
+                topic: Some(topic.clone()),
+                evidence: Some(first_sentence(&finding.text)),
+                advice: finding.advice,
+                command: finding.command,
+                ..Concern::new(rank, finding.cause, &format!("Topic {topic} {words}"))
+            })
+        })
+    }
 }
 
 impl Section {
@@ -90,6 +110,7 @@ impl Section {
             text,
             advice: None,
             command: None,
+            brief: None,
         }
     }
 
@@ -102,6 +123,13 @@ impl Section {
 }
 
 impl Finding {
+    /// Puts it into the short answer, if it has a rank. `words` state the cause, in a sentence that
+    /// begins with the topic. The first sentence of its text is the evidence.
+    pub(super) fn brief(mut self, rank: impl Into<Option<Rank>>, words: &str) -> Self {
+        self.brief = rank.into().map(|rank| (rank, words.to_owned()));
+        self
+    }
+
     pub(super) fn advise(mut self, advice: &str) -> Self {
         self.advice = Some(advice.to_owned());
         self

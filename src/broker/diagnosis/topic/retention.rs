@@ -1,13 +1,18 @@
 //! Why records have gone, and when the oldest will.
 
+use std::rc::Rc;
+use std::time::Duration;
+
 use super::case::Case;
 use super::report::Finding;
 use super::report::Section::Lifetime;
 use crate::api::units::{duration_in_words, span};
 use crate::api::{Now, counted};
 use crate::broker::configs::Config;
+use crate::broker::diagnosis::answer::{FRESH, Rank};
 use crate::broker::registry::Topic;
 use crate::broker::store::Store;
+use crate::broker::usage::Client;
 use crate::broker::warnings::format_bytes;
 use crate::fs::Fs;
 use crate::storage::cleanup::lifetime::OldestSegment;
@@ -27,7 +32,13 @@ pub(super) fn findings<F: Fs>(
             "A topic of this name was deleted with all its records. This one was created {}, by a request or automatically when a client used the name (auto.create.topics.enable).",
             case.ago(at)
         );
-        Lifetime.fact("topic_recreated", text)
+        Lifetime
+            .fact("topic_recreated", text)
+            .advise("Restart the consumers that were running, because their positions are gone.")
+            .brief(
+                case.is_fresh(at).then_some(Rank::Note),
+                "was deleted and created again",
+            )
     });
     let found = [
         recreated,
@@ -35,6 +46,8 @@ pub(super) fn findings<F: Fs>(
         old_timestamps(case, store),
         future_timestamps(case),
         oldest(case, store),
+        overdue(case, store, config),
+        ignored_setting(case, store, config),
     ];
     found.into_iter().flatten().collect()
 }
@@ -84,14 +97,36 @@ fn deleted<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
         counted(offsets, "record"),
         duration_in_words(case.now.wall_ms.saturating_sub(at_ms))
     );
-    Some(Lifetime.fact(code, text))
+    let age = Duration::from_millis(case.now.wall_ms.abs_diff(at_ms));
+    // A group that was reading has its own cause if it missed anything.
+    let came_late = |it: &Rc<Client>| it.seen.get() + age > case.now.mono;
+    let was_unread = case
+        .readers
+        .iter()
+        .all(|it| came_late(it) && it.connections.get() == 1)
+        && (case.is_read() || case.records() == 0);
+    let is_surprising = was_unread
+        || case.records() == 0
+        || case.readers.iter().any(came_late)
+        || reason != Reason::Time;
+    let rank = (age <= FRESH && is_surprising).then_some(Rank::notice_if(was_unread));
+    let mut finding = Lifetime
+        .fact(code, text)
+        .brief(rank, &format!("no longer has its oldest records: {why}"));
+    finding.advice = (reason != Reason::LogStart)
+        .then(|| "To keep records longer, raise that limit.".to_owned());
+    Some(finding)
+}
+
+fn loses_late_records<F: Fs>(case: &Case<'_>, store: &Store<F>) -> bool {
+    store
+        .logs_of(case.topic)
+        .any(|log| log.loses_late_records(case.now.wall_ms))
 }
 
 fn old_timestamps<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
     let (now_ms, in_1970) = (case.now.wall_ms, case.sample.in_1970);
-    let is_losing = store
-        .logs_of(case.topic)
-        .any(|log| log.loses_late_records(now_ms));
+    let is_losing = loses_late_records(case, store);
     let effect = if is_losing {
         "They were older than retention.ms on arrival, so retention has deleted them or is about to."
     } else {
@@ -119,6 +154,17 @@ fn old_timestamps<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
         return None;
     };
     let command = "topics alter --config message.timestamp.type=LogAppendTime";
+    let finding = if is_losing {
+        finding.brief(
+            Rank::Problem,
+            "loses records early, because their timestamps are older than retention.ms on arrival",
+        )
+    } else {
+        finding.brief(
+            Rank::Notice,
+            "has wrong timestamps, which retention goes by",
+        )
+    };
     Some(finding.with_command(command, &case.topic.name))
 }
 
@@ -136,13 +182,26 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
             "{record} It begins the active segment, so segment.ms counts from that time. While writes continue, retention by time cannot delete that segment."
         );
         let advice = format!("To end the segment sooner, lower segment.bytes. {advice}");
-        return Some(Lifetime.warning("future_timestamps", text).advise(&advice));
+        return Some(
+            Lifetime
+                .warning("future_timestamps", text)
+                .advise(&advice)
+                .brief(
+                    Rank::Notice,
+                    "has timestamps in the future, which delay retention",
+                ),
+        );
     }
     let text = format!(
         "{} Lookups by time stop at that record. Retention counts from its segment's last write instead.",
         describe(case.scan.newest?)?
     );
-    Some(Lifetime.warning("future_timestamps", text).advise(advice))
+    Some(
+        Lifetime
+            .warning("future_timestamps", text)
+            .advise(advice)
+            .brief(Rank::Notice, "has timestamps in the future"),
+    )
 }
 
 fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
@@ -164,6 +223,118 @@ fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
         &format!("topics alter --config {name}={value}"),
         &case.topic.name,
     ))
+}
+
+/// Records that a limit no longer covers, but that are still there.
+fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Option<Finding> {
+    let oldest = case
+        .scan
+        .oldest
+        .filter(|_| config.cleanup.deletes() && !config.keeps_all)?;
+    let age_ms = case.now.wall_ms.saturating_sub(oldest.since_ms);
+    let sizes = store.logs_of(case.topic).map(Log::bytes);
+    let (total, largest) = sizes.fold((0, 0), |(sum, max), it| (sum + it, it.max(max)));
+    let limit = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
+    let is_old = (0..age_ms).contains(&config.retention_ms);
+    let (text, setting) = if is_old {
+        (
+            format!(
+                "The oldest record is {} old, and retention.ms is {}.",
+                duration_in_words(age_ms),
+                duration_in_words(config.retention_ms)
+            ),
+            "segment.ms",
+        )
+    } else if total > limit {
+        (
+            format!(
+                "The topic holds {}, up to {} in a partition, and retention.bytes is {}.",
+                format_bytes(total),
+                format_bytes(largest),
+                format_bytes(limit)
+            ),
+            "segment.bytes",
+        )
+    } else {
+        return None;
+    };
+    let (reason, advice) = match (oldest.obstacle, oldest.due) {
+        (Some(obstacle), _) => (obstacle, "Retention continues when that ends.".to_owned()),
+        (None, Some(_)) => (
+            "the next retention check has not run yet",
+            format!(
+                "Wait {}, or lower log.retention.check.interval.ms.",
+                span(store.retention.next_pass().saturating_sub(case.now.mono))
+            ),
+        ),
+        _ if !is_old && largest <= limit => (
+            "retention.bytes applies to each partition",
+            "Divide the limit by the number of partitions.".to_owned(),
+        ),
+        _ => (
+            "only whole segments are deleted, and newer records share their segment",
+            format!(
+                "Lower {setting}: a segment stays active until {}.",
+                roll_limits(config)
+            ),
+        ),
+    };
+    // Retention that works also exceeds its limits between two deletions.
+    let has_deleted = case.scan.rows.iter().any(|row| row.earliest > 0);
+    let is_far_beyond = is_old && oldest.due.is_none() && age_ms / 2 > config.retention_ms;
+    let is_losing = loses_late_records(case, store);
+    let rank = Rank::notice_if(!has_deleted || is_far_beyond || largest / 4 > limit);
+    let words = format!("keeps records beyond its retention, because {reason}");
+    (!is_losing).then(|| {
+        Lifetime
+            .fact(
+                "beyond_retention",
+                format!("{text} They stay because {reason}."),
+            )
+            .advise(&advice)
+            .brief(rank, &words)
+    })
+}
+
+/// A setting of the topic itself that its cleanup policy does not use.
+fn ignored_setting<F: Fs>(
+    case: &Case<'_>,
+    store: &Store<F>,
+    config: &LogConfig,
+) -> Option<Finding> {
+    let default = store.in_force(None).log_config();
+    let has_limit = config.retention_ms >= 0 && config.retention_ms != default.retention_ms
+        || config.retention_bytes >= 0 && config.retention_bytes != default.retention_bytes;
+    let (setting, limit_ms, advice) = if !config.cleanup.deletes() && has_limit {
+        (
+            "retention.ms or retention.bytes",
+            config.retention_ms,
+            "Set cleanup.policy=compact,delete, which also deletes the last value of an old key.",
+        )
+    } else if !config.cleanup.compacts()
+        && !has_limit
+        && config.delete_retention_ms != default.delete_retention_ms
+    {
+        (
+            "delete.retention.ms",
+            config.delete_retention_ms,
+            "Set retention.ms, which deletes all older records.",
+        )
+    } else {
+        return None;
+    };
+    let text = format!(
+        "The topic sets {setting}, but has cleanup.policy={}.",
+        config.cleanup.word()
+    );
+    let age_ms = case.now.wall_ms.saturating_sub(case.scan.oldest?.since_ms);
+    let words = format!("keeps its records, because its cleanup policy ignores {setting}");
+    Some(
+        Lifetime
+            .fact("ignored_setting", text)
+            .advise(advice)
+            .brief(Rank::notice_if(age_ms > limit_ms), &words),
+    )
 }
 
 impl<F: Fs> Store<F> {

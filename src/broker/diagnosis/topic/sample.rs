@@ -1,6 +1,6 @@
 //! Statistics of a topic's newest records. Values are kept only as hashes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 
@@ -25,6 +25,8 @@ pub(super) struct Key {
     pub(super) hashes: KeyHashes,
     pub(super) records: u64,
     pub(super) partitions: Vec<u32>,
+    /// That of its last record.
+    timestamp: i64,
 }
 
 /// Records with the same key and value.
@@ -55,14 +57,21 @@ pub(super) struct Sample {
     pub(super) in_1970: u64,
     /// Records that are older than their predecessor in the partition, and the first of them.
     pub(super) backwards: Option<(u64, Place)>,
+    /// The most milliseconds by which a record is older than its predecessor of the same key.
+    pub(super) key_inversion_ms: i64,
+    /// Transactional records that lie between two markers.
+    pub(super) lone_transactions: u64,
+    /// The lowest and the highest timestamp.
+    pub(super) times: Option<(i64, i64)>,
+    pub(super) values: HashSet<u64>,
     /// The sum of the numbers of keys in each partition.
     pub(super) placements: u64,
     pub(super) keys: Vec<Key>,
     pub(super) contents: Vec<Content>,
     key_indexes: HashMap<u64, usize>,
     content_indexes: HashMap<u64, usize>,
-    /// The partition and timestamp of the last record.
-    previous: Option<(u32, i64)>,
+    /// The place and timestamp of the last record.
+    previous: Option<(Place, i64)>,
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -104,23 +113,31 @@ impl Sample {
         self.transactional += u64::from(batch.is_transactional);
         self.false_tombstones += u64::from(matches!(record.value, Some(b"" | b"null")));
         self.in_1970 += u64::from(is_in_1970(timestamp));
-        if let Some((number, previous)) = self.previous.replace((partition, timestamp))
+        let (low, high) = self.times.unwrap_or((timestamp, timestamp));
+        self.times = Some((low.min(timestamp), high.max(timestamp)));
+        if let Some(((number, offset), previous)) = self.previous.replace((place, timestamp))
             && number == partition
-            && (0..previous).contains(&timestamp)
         {
-            self.backwards.get_or_insert((0, place)).0 += 1;
+            self.lone_transactions +=
+                u64::from(batch.is_transactional && stored.offset - offset == 2);
+            if (0..previous).contains(&timestamp) {
+                self.backwards.get_or_insert((0, place)).0 += 1;
+            }
         }
         match record.key {
-            Some(key) => self.add_key(key, partition),
+            Some(key) => self.add_key(key, partition, timestamp),
             None => self.keyless += 1,
         }
-        match record.value {
-            Some(value) => self.add_content(hash((record.key, value)), place, timestamp, batch),
+        match record.value.map(hash) {
+            Some(value) => {
+                self.values.insert(value);
+                self.add_content(hash((record.key, value)), place, timestamp, batch);
+            }
             None => self.tombstones += 1,
         }
     }
 
-    fn add_key(&mut self, bytes: &[u8], partition: u32) {
+    fn add_key(&mut self, bytes: &[u8], partition: u32, timestamp: i64) {
         let index = *self
             .key_indexes
             .entry(hash(bytes))
@@ -131,6 +148,7 @@ impl Sample {
                 hashes: KeyHashes::of(bytes),
                 records: 0,
                 partitions: Vec::new(),
+                timestamp,
             });
         }
         if let Some(key) = self.keys.get_mut(index) {
@@ -138,7 +156,12 @@ impl Sample {
             if key.partitions.last() != Some(&partition) {
                 key.partitions.push(partition);
                 self.placements += 1;
+            } else if timestamp >= 0 {
+                self.key_inversion_ms = self
+                    .key_inversion_ms
+                    .max(key.timestamp.saturating_sub(timestamp));
             }
+            key.timestamp = timestamp;
         }
     }
 

@@ -15,6 +15,9 @@ use crate::work::{self, Budget};
 /// The size of the sample. Each partition's share is rounded up.
 const SAMPLE_RECORDS: u64 = 10_000;
 const SAMPLE_STORED_BYTES: u64 = 16 << 20;
+/// The size of [`Scan::oldest_records`].
+const HEAD_PARTITIONS: u32 = 4;
+const HEAD_RECORDS: i64 = 32;
 /// Ends a sample whose records are much larger than their stored size suggests.
 const SAMPLE_WORK_MAX: usize = 64 * work::PHASE;
 
@@ -34,6 +37,10 @@ pub(super) struct Scan {
     /// What is left to sample of the last of `rows`.
     unread: Range<i64>,
     work: usize,
+    /// Its oldest offsets, if they are still to be read into `oldest_records`.
+    head: Option<Range<i64>>,
+    /// A few records from before the sample, which show how keys were placed earlier.
+    pub(super) oldest_records: Sample,
     pub(super) rows: Vec<PartitionRow>,
     pub(super) sample: Sample,
     pub(super) is_partial: bool,
@@ -47,14 +54,16 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new<F: Fs>(store: &Store<F>, topic: &Topic) -> Self {
+    pub(super) fn new<F: Fs>(store: &Store<F>, topic: &Topic, divisor: u64) -> Self {
         let total: u64 = store.logs_of(topic).map(Log::record_count).sum();
         let bytes: u64 = store.logs_of(topic).map(Log::bytes).sum();
         let record_bytes = (bytes / total.max(1)).max(1);
         Self {
             keys: topic.partitions.clone(),
             total,
-            wanted: (SAMPLE_STORED_BYTES / record_bytes).clamp(1, SAMPLE_RECORDS),
+            wanted: (SAMPLE_STORED_BYTES / record_bytes)
+                .clamp(1, SAMPLE_RECORDS)
+                .div_ceil(divisor),
             ..Self::default()
         }
     }
@@ -85,7 +94,8 @@ impl Scan {
                     records: READ_RECORDS,
                     bytes: READ_BYTES,
                 };
-                if !store.prefetch_log(key, self.unread.start, read) {
+                let from = self.head.as_ref().unwrap_or(&self.unread).start;
+                if !store.prefetch_log(key, from, read) {
                     return Some(Pause::Disk);
                 }
                 if self.read(store, key).is_none() {
@@ -149,16 +159,23 @@ impl Scan {
             .div_ceil(self.total.max(1));
         let room = self.wanted.saturating_sub(self.sample.records) + self.rows.len() as u64;
         let share = share.min(room).min(self.wanted);
-        self.unread = earliest..latest;
+        (self.unread, self.head) = (earliest..latest, None);
         if share < records {
             self.unread.start = latest.saturating_sub_unsigned(share);
             self.is_partial = true;
+            self.head = (partition < HEAD_PARTITIONS)
+                .then(|| earliest..self.unread.start.min(earliest + HEAD_RECORDS));
         }
         Some(())
     }
 
     fn read<F: Fs>(&mut self, store: &mut Store<F>, key: PartitionKey) -> Option<()> {
         let (log, row) = (&mut store.written(key).ok()?.log, self.rows.last_mut()?);
+        if let Some(head) = self.head.take() {
+            // Retention may have deleted them by now.
+            let _ = self.oldest_records.read(log, row.partition, head);
+            return Some(());
+        }
         if self.unread.start < log.log_start_offset() {
             self.unread.start = log.log_start_offset();
             return Some(());

@@ -10,6 +10,7 @@ use crate::api::units::span;
 use crate::api::{counted, quoted};
 use crate::auth::Resource;
 use crate::broker::Broker;
+use crate::broker::diagnosis::answer::Rank;
 use crate::broker::diagnosis::causes::LATE;
 use crate::broker::diagnosis::facts::distance;
 use crate::fs::Fs;
@@ -43,6 +44,10 @@ fn open<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
     });
     let mut blocking: Vec<_> = blocking.collect();
     blocking.order_by_key(|(_, transaction, _)| transaction.started_ms);
+    let is_awaited = case
+        .readers
+        .iter()
+        .any(|it| it.settings.isolation == Some(Isolation::Committed));
     let mut found = Vec::new();
     for (id, transaction, (place, held)) in blocking.into_iter().take(NAMED_MAX) {
         let age = Duration::from_millis(distance(transaction.started_ms, case.now.wall_ms));
@@ -66,7 +71,8 @@ fn open<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
                 .advise("Its producer must commit it. To discard its records instead:")
                 .with_command("transactions abort", id);
         }
-        found.push(finding);
+        let rank = (finding.warning && is_awaited).then_some(Rank::Problem);
+        found.push(finding.brief(rank, "is blocked by an open transaction"));
     }
     found
 }
@@ -76,7 +82,7 @@ fn aborted(case: &Case<'_>) -> Option<Finding> {
         return None;
     }
     let text = format!(
-        "The sample also has {} of aborted transactions: the producer aborted, was fenced, or did not commit within transaction.timeout.ms. Consumers with isolation.level=read_committed never get them.",
+        "The sample has {} of aborted transactions: the producer aborted, was fenced, or did not commit within transaction.timeout.ms. Consumers with isolation.level=read_committed never get them.",
         counted(case.sample.aborted, "record")
     );
     let readers = case.recent(&case.readers);
@@ -84,7 +90,16 @@ fn aborted(case: &Case<'_>) -> Option<Finding> {
         .iter()
         .find(|it| it.settings.isolation == Some(Isolation::Uncommitted));
     let Some(reader) = exposed else {
-        return Some(Readers.fact("aborted_records", text));
+        let rank = (case.sample.aborted > case.sample.transactional).then_some(Rank::Notice);
+        return Some(
+            Readers
+                .fact("aborted_records", text)
+                .advise("If they are missing, check that the producer commits, and in time.")
+                .brief(
+                    rank,
+                    "hides records from consumers, because most of its transactions were aborted",
+                ),
+        );
     };
     let text = format!(
         "{text} {} uses read_uncommitted, so it does, and sees duplicates if the producer sends them again.",
@@ -93,6 +108,6 @@ fn aborted(case: &Case<'_>) -> Option<Finding> {
     Some(
         Readers
             .warning("reads_aborted_records", text)
-            .advise("Set isolation.level=read_committed in the consumer."),
+            .advise("Set isolation.level=read_committed in the consumer.").brief(Rank::notice_if(reader.is_connected() || reader.settings.group.is_some()), "has a read_uncommitted consumer, which also gets the records of aborted transactions"),
     )
 }

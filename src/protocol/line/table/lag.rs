@@ -28,6 +28,14 @@ pub(super) fn inspect(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     alone(args, request(LineRequest::Inspect(topic)))
 }
 
+pub(super) fn why(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    if args.is_empty() {
+        return Ok(request(LineRequest::Why(None)));
+    }
+    let name = group_name(args.required("the name")?)?;
+    alone(args, request(LineRequest::Why(Some(name))))
+}
+
 pub(super) fn peek(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let group = group_name(args.required("the group")?)?;
     let target = target(args.required("the topic")?)?;

@@ -563,6 +563,15 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         syntax: Syntax::Line(lag::peek),
     },
     VerbSpec {
+        name: "WHY",
+        usage: "WHY [<name>]",
+        reply: "OK 1, then a line of JSON",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Lists what is unusual in the broker, or in the group or topic of that name."],
+        syntax: Syntax::Line(lag::why),
+    },
+    VerbSpec {
         name: "WARNINGS",
         usage: "WARNINGS",
         reply: "OK <n>, then n lines: kind, message",

@@ -161,7 +161,7 @@ pub(super) fn append<F: Fs>(
         (_, Some(error)) => return Err(error.into()),
         (run, None) => run.ok_or_else(not_stored)?,
     };
-    caller.note_write(&run, || ("", ClientSettings::of("http")));
+    caller.note_write(&run, None, || ("", ClientSettings::of("http")));
     caller.reset_usage();
     Ok(Step::after(Event::Flush, move |context| {
         let stored = check_stored(&run, &context.caller);

@@ -54,7 +54,7 @@ const ANY_USER: &str = "any user";
 #[rustfmt::skip]
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "SCRAM SCRAM-SHA-256 n,,n=ann,r=x", "/health"]),
-    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "DIAGNOSE", "WHOAMI", "SYNC", "EPOCH", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
+    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "DIAGNOSE", "WHY", "/api/explain", "WHOAMI", "SYNC", "EPOCH", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
     // Unknown receipts name no resource. Real ones are tested in revocation.rs.
     (ANY_USER, &["ACCEPT 0000000000000000", "RELEASE 0000000000000000", "REJECT 0000000000000000", "RENEW 0000000000000000"]),
     (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/api/transactions", "/none"]),
@@ -71,14 +71,14 @@ const REQUESTS: &[(&str, &[&str])] = &[
         "/api/topics/named/partitions/0/records/0/headers",
     ]),
     ("describe on topic", &["OFFSETS named", "AT named 0", "EPOCH named 0", "EPOCH named", "SEGMENTS named", "DESCRIBE named", "INSPECT named"]),
-    ("describe on topic", &["/api/topics/named", "/api/topics/named/explain", "/api/topics/named/partitions/0"]),
+    ("describe on topic", &["/api/topics/named", "/api/topics/named/explain", "/api/explain?topic=named", "WHY named", "/api/topics/named/partitions/0"]),
     ("read on topic", &["PEEK named named"]),
     ("create on topic", &["CREATE named"]),
     ("delete on topic", &["TRIM named 1", "DELETE named"]),
     ("alter on topic", &["PARTITIONS named 2"]),
     ("alter-configs on topic", &["ALTER named retention.ms=1", "PREVIEW named retention.ms=1"]),
     ("read on group", &["CONSUME named named", "TAKE named named", "COMMIT named named 0"]),
-    ("describe on group", &["COMMITTED named named", "LAG named", "DIAGNOSE named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
+    ("describe on group", &["COMMITTED named named", "LAG named", "DIAGNOSE named", "QUEUE named", "/api/groups/named", "/api/groups?name=named", "/api/explain?group=named"]),
     ("alter-configs on group", &["QUEUE named share.delivery.count.limit=3"]),
     ("delete on group", &["FORGET named"]),
     ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
@@ -637,7 +637,10 @@ fn a_deny_hides_a_group_from_a_monitor_except_in_kafkas_list() {
         }
         root.must("SECURITY acl deny User:ann describe group prefix secret *")
             .await;
-        for request in listings.into_iter().chain(["DIAGNOSE", "/api/clients"]) {
+        for request in listings
+            .into_iter()
+            .chain(["DIAGNOSE", "WHY", "/api/clients"])
+        {
             let response = exchange(&sim, Some("ann"), request).await;
             assert!(!response.contains("secret"), "{request}: {response}");
         }

@@ -1,0 +1,251 @@
+//! Collects a short answer over several turns, with the permissions of the long explanations.
+
+use std::collections::HashSet;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::rc::Rc;
+
+use super::Caller;
+use crate::api::{ErrorCode, RequestError, ResourceType, counted, quoted};
+use crate::auth::Operation::{Describe, DescribeConfigs, Read};
+use crate::auth::Resource::{Cluster, Group, Topic};
+use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
+use crate::broker::{Inspection, Pause, TopicLags};
+use crate::fs::Fs;
+use crate::work::{self, Budget};
+
+const GROUPS_MAX: usize = 1000;
+const TOPICS_MAX: usize = 20;
+/// More topics than this share the samples of that many.
+const FULL_SAMPLES_MAX: usize = 4;
+
+/// A short answer in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// Both are `None` for the whole broker.
+    group: Option<Rc<[u8]>>,
+    topic: Option<Vec<u8>>,
+    topics: Vec<Vec<u8>>,
+    groups: Vec<Rc<[u8]>>,
+    /// Of the topics that are not done, the next one last.
+    inspections: Vec<Inspection>,
+    groups_done: usize,
+    /// Those of them that exist.
+    groups_found: usize,
+    of_groups: Vec<Concern>,
+    of_topics: Vec<Concern>,
+    omitted: Vec<String>,
+}
+
+impl Survey {
+    fn is_named(&self) -> bool {
+        self.group.is_some() || self.topic.is_some()
+    }
+
+    fn has_topic(&self, name: &str) -> bool {
+        let mut topics = self.topics.iter().chain(&self.topic);
+        !self.is_named() || topics.any(|it| it == name.as_bytes())
+    }
+
+    fn scope(&self) -> String {
+        let groups = match &self.group {
+            Some(name) if self.groups_found == 1 => format!("group {}", quoted(name)),
+            _ => counted(self.groups_found, "group"),
+        };
+        let topics = match self.topics.as_slice() {
+            [name] if self.is_named() => format!("topic {}", quoted(name)),
+            topics => counted(topics.len(), "topic"),
+        };
+        format!("{groups} and {topics}")
+    }
+}
+
+impl<F: Fs> Caller<'_, F> {
+    /// Without a name, it covers the broker. With both, one of them may be unknown or forbidden.
+    pub(crate) fn begin_survey(
+        &self,
+        group: Option<&[u8]>,
+        topic: Option<&[u8]>,
+    ) -> Result<Survey, RequestError> {
+        let (broker, mut survey) = (self.general(), self.resolve_names(group, topic)?);
+        let mut recent = broker.recent_groups(self, GROUPS_MAX + 1);
+        if let Some(group) = &survey.group {
+            survey.groups.push(Rc::clone(group));
+            survey.topics = broker.topics_read_by(group);
+            survey
+                .topics
+                .retain(|it| self.sees(Topic(it)) && Some(it) != survey.topic.as_ref());
+        }
+        if let Some(topic) = &survey.topic {
+            survey.topics.insert(0, topic.clone());
+        }
+        if !survey.is_named() {
+            if recent.len() > GROUPS_MAX {
+                recent.pop();
+                survey.omitted.push(format!(
+                    "all but the {GROUPS_MAX} most recently active groups"
+                ));
+            }
+            survey.groups.clone_from(&recent);
+            let (active, idle) = broker.recent_topics(self, self.now());
+            survey.topics = active;
+            survey
+                .omitted
+                .extend((idle > 0).then(|| counted(idle, "idle topic")));
+        }
+        if let more @ 1.. = survey.topics.len().saturating_sub(TOPICS_MAX) {
+            survey.topics.truncate(TOPICS_MAX);
+            survey.omitted.push(format!(
+                "{} beyond the limit of {TOPICS_MAX}",
+                counted(more, "topic")
+            ));
+        }
+        let divisor = survey.topics.len().div_ceil(FULL_SAMPLES_MAX) as u64;
+        for name in survey.topics.iter().rev() {
+            survey
+                .inspections
+                .push(if Some(name) == survey.topic.as_ref() {
+                    Inspection::new(name)
+                } else {
+                    Inspection::bounded(name, recent.clone(), divisor)
+                });
+        }
+        Ok(survey)
+    }
+
+    fn resolve_names(
+        &self,
+        group: Option<&[u8]>,
+        topic: Option<&[u8]>,
+    ) -> Result<Survey, RequestError> {
+        let group = group.map(|name| self.diagnose(name, &mut TopicLags::default()).map(|_| name));
+        let topic = topic.map(|name| -> Result<&[u8], RequestError> {
+            let store = &self.view(Describe, Topic(name))?.store;
+            // The refusals of a topic that does not exist are its explanation.
+            let mut refused = self
+                .refusals()
+                .filter(|it| it.subject.protocol == "kafka")
+                .filter_map(|it| it.subject.topic.as_deref());
+            if !refused.any(|it| it.as_bytes() == name) {
+                store.find_topic(name)?;
+            }
+            Ok(name)
+        });
+        match (group, topic) {
+            (Some(Err(of_group)), Some(Err(of_topic))) => {
+                let is_absent = of_topic.code == ErrorCode::UnknownTopic
+                    || of_topic.code == ErrorCode::InvalidTopic;
+                if is_absent && of_group.code == ErrorCode::UnknownGroup {
+                    let message = format!("{}. No topic has that name either", of_group.message);
+                    return Err(RequestError::new(of_group.code, message));
+                }
+                Err(if is_absent { of_group } else { of_topic })
+            }
+            (Some(Err(error)), None) | (None, Some(Err(error))) => Err(error),
+            (group, topic) => Ok(Survey {
+                group: group.and_then(Result::ok).map(Rc::from),
+                topic: topic.and_then(Result::ok).map(<[u8]>::to_vec),
+                ..Survey::default()
+            }),
+        }
+    }
+
+    /// A group or topic that has been deleted or hidden since the start is skipped.
+    pub(crate) fn continue_survey(
+        &mut self,
+        survey: &mut Survey,
+        budget: Budget,
+    ) -> ControlFlow<Answer, Pause> {
+        while let Some(inspection) = survey.inspections.last_mut() {
+            match self.explain_topic(inspection, budget) {
+                Ok(Continue(pause)) => return Continue(pause),
+                Ok(Break(report)) => survey.of_topics.extend(report.into_concerns()),
+                Err(_) => {}
+            }
+            if survey.topic.as_ref() == Some(&inspection.topic) {
+                let others = inspection
+                    .groups()
+                    .filter(|it| Some(*it) != survey.group.as_ref());
+                survey.groups.extend(others.cloned());
+                survey.omitted.extend(inspection.omitted_groups());
+            }
+            survey.inspections.pop();
+            if budget.is_spent() {
+                return Continue(Pause::NextTurn);
+            }
+        }
+        while let Some(group) = survey.groups.get(survey.groups_done) {
+            work::charge(8 * work::CALL);
+            if let Ok(diagnosis) = self.explain_group(group) {
+                survey.of_groups.extend(diagnosis.into_concerns(group));
+                survey.groups_found += 1;
+            }
+            survey.groups_done += 1;
+            if budget.is_spent() {
+                return Continue(Pause::NextTurn);
+            }
+        }
+        Break(self.finish_survey(std::mem::take(survey)))
+    }
+
+    fn finish_survey(&mut self, mut survey: Survey) -> Answer {
+        let mut found = std::mem::take(&mut survey.of_groups);
+        found.extend(self.refusal_concerns(&survey));
+        found.append(&mut survey.of_topics);
+        found.retain(|it| {
+            it.group.iter().all(|group| self.sees(Group(group)))
+                && it.topic.iter().all(|topic| self.sees_topic(topic))
+        });
+        if let Err(reason) = self.check_health() {
+            let text = format!("The broker is unhealthy: {reason}");
+            found.push(Concern::new(Rank::Failure, "unhealthy", &text));
+        }
+        let is_wanted = |topic: &str| survey.has_topic(topic) && self.sees_topic(topic);
+        found.extend(self.general().damage_concern(is_wanted));
+        let sees_cluster = self.may(Describe, Cluster);
+        if sees_cluster && !survey.is_named() {
+            let warnings = self.active_warnings().unwrap_or_default();
+            found.extend(
+                warnings
+                    .iter()
+                    .map(|(kind, message)| Concern::of_warning(kind, message)),
+            );
+        }
+        let is_open =
+            |name: &Vec<u8>| self.may(Read, Topic(name)) && self.may(DescribeConfigs, Topic(name));
+        let sees_all = sees_cluster
+            && self.sees_all(ResourceType::Group)
+            && self.sees_all(ResourceType::Topic)
+            && survey.topics.iter().all(is_open);
+        if !sees_all {
+            survey
+                .omitted
+                .push("what this user may not describe or read".to_owned());
+        }
+        Answer::new(found, &survey.scope(), survey.omitted)
+    }
+
+    /// Clients that fail in the same way share an entry.
+    fn refusal_concerns(&self, survey: &Survey) -> Vec<Concern> {
+        let mut seen = HashSet::new();
+        let mut found = Vec::new();
+        for refusal in self.refusals() {
+            let subject = &refusal.subject;
+            let is_wanted = match (&subject.group, &subject.topic) {
+                _ if !survey.is_named() => true,
+                (Some(group), _) => survey.groups.iter().any(|it| **it == *group.as_bytes()),
+                (None, topic) => topic.iter().any(|name| survey.has_topic(name)),
+            };
+            if is_wanted
+                && seen.insert((
+                    subject.protocol,
+                    &subject.error,
+                    &subject.group,
+                    &subject.topic,
+                ))
+            {
+                found.extend(Concern::of_refusal(refusal, self.now().mono));
+            }
+        }
+        found
+    }
+}

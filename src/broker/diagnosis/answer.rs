@@ -1,0 +1,210 @@
+//! The short answer: what is unusual, worst first.
+//!
+//! It diagnoses nothing itself. A cause or a finding that belongs here has a [`Rank`].
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::{is_within, span};
+use crate::api::{counted, quoted};
+use crate::broker::{Refusal, RefusalKind};
+use crate::ordered::SharedSort;
+
+/// How long an event that is over stays in the answer.
+pub(super) const FRESH: Duration = Duration::from_mins(15);
+/// A client that was refused within this time is probably still failing.
+const STILL_REFUSED: Duration = Duration::from_mins(2);
+/// Fewer refusals of a command are a typing error, which its user has seen.
+const COMMAND_REFUSALS_MIN: u64 = 3;
+const FINDINGS_MAX: usize = 10;
+/// Notes fill an answer up to so many entries.
+const NOTES_MAX: usize = 2;
+
+/// The worst comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    /// The broker cannot store or read records.
+    Failure,
+    Problem,
+    /// Unusual, but it can be intended.
+    Notice,
+    /// Normal, but it often surprises.
+    Note,
+}
+
+impl Rank {
+    pub(super) fn notice_if(is_unusual: bool) -> Self {
+        if is_unusual { Self::Notice } else { Self::Note }
+    }
+
+    pub(crate) fn severity(self) -> &'static str {
+        match self {
+            Self::Failure | Self::Problem => "problem",
+            Self::Notice => "notice",
+            Self::Note => "note",
+        }
+    }
+}
+
+/// An entry of the answer. Its sentences are escaped for a terminal.
+#[derive(Debug)]
+pub(crate) struct Concern {
+    pub(crate) rank: Rank,
+    pub(crate) cause: &'static str,
+    pub(crate) group: Option<Rc<[u8]>>,
+    pub(crate) topic: Option<String>,
+    pub(crate) text: String,
+    pub(crate) evidence: Option<String>,
+    pub(crate) advice: Option<String>,
+    pub(crate) command: Option<String>,
+}
+
+impl Concern {
+    pub(in crate::broker) fn new(rank: Rank, cause: &'static str, text: &str) -> Self {
+        Self {
+            rank,
+            cause,
+            group: None,
+            topic: None,
+            text: sentence(text),
+            evidence: None,
+            advice: None,
+            command: None,
+        }
+    }
+
+    pub(in crate::broker) fn of_warning(kind: &str, message: &str) -> Self {
+        let rank = match kind {
+            "disk_space" | "faults" | "limits" => Rank::Problem,
+            _ => Rank::Notice,
+        };
+        Self::new(rank, "broker_warning", message)
+    }
+
+    pub(in crate::broker) fn of_refusal(refusal: &Refusal, now: Duration) -> Option<Self> {
+        let subject = &refusal.subject;
+        let is_command = matches!(subject.protocol, "line" | "http")
+            && refusal.kind != RefusalKind::Internal
+            && refusal.count < COMMAND_REFUSALS_MIN;
+        let rank = match (
+            is_command,
+            is_within(Some(refusal.last.mono), STILL_REFUSED, now),
+        ) {
+            (false, true) => Rank::Problem,
+            (false, false) => Rank::Notice,
+            (true, true) => Rank::Note,
+            (true, false) => return None,
+        };
+        let client = match &*subject.client {
+            "" => "A client".to_owned(),
+            id => format!("Client \"{}\"", quoted(id.as_bytes())),
+        };
+        let text = format!(
+            "{client} at {} was refused: {}",
+            subject.host, refusal.reason
+        );
+        let mut request = vec![subject.api.clone()];
+        for (label, name) in [
+            ("of group", &subject.group),
+            ("of transaction", &subject.transactional_id),
+            ("on topic", &subject.topic),
+        ] {
+            request.extend(
+                name.iter()
+                    .map(|it| format!("{label} {}", quoted(it.as_bytes()))),
+            );
+        }
+        Some(Self {
+            group: subject.group.as_ref().map(|name| name.as_bytes().into()),
+            topic: subject.topic.clone(),
+            evidence: Some(format!(
+                "{} failed {} with {}, last {} ago.",
+                request.join(" "),
+                counted(refusal.count, "time"),
+                subject.error,
+                span(now.saturating_sub(refusal.last.mono))
+            )),
+            advice: (!refusal.fix.is_empty()).then(|| sentence(&refusal.fix)),
+            ..Self::new(rank, "refused", &text)
+        })
+    }
+
+    /// Whether it adds nothing to an entry that ranks higher.
+    fn repeats(&self, earlier: &Self) -> bool {
+        let has_same_group = self.group.is_some() && self.group == earlier.group;
+        match (self.cause, earlier.cause) {
+            ("refused", "member_refused" | "not_authorized" | "member_timed_out")
+            | ("member_lost", "member_timed_out" | "rebalance_loop") => has_same_group,
+            ("refused", "refused") => self.text == earlier.text && self.topic == earlier.topic,
+            (cause, other) => {
+                cause == other
+                    && self.group.is_none()
+                    && self.topic.is_some()
+                    && self.topic == earlier.topic
+            }
+        }
+    }
+}
+
+pub(super) fn sentence(text: &str) -> String {
+    let mut sentence = text.to_owned();
+    if let Some(first) = sentence.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    if !sentence.ends_with(['.', '?']) {
+        sentence.push('.');
+    }
+    sentence
+}
+
+/// A full stop within a quoted name ends no sentence.
+pub(super) fn first_sentence(text: &str) -> String {
+    let mut starts = text
+        .match_indices(". ")
+        .filter_map(|(at, _)| text.get(..=at));
+    let first = starts.find(|start| start.matches('"').count().is_multiple_of(2));
+    first.unwrap_or(text).to_owned()
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Answer {
+    pub(crate) summary: String,
+    pub(crate) findings: Vec<Concern>,
+    pub(crate) notes: Vec<Concern>,
+    pub(crate) omitted: Option<String>,
+}
+
+impl Answer {
+    /// `scope` names what was examined, and `omitted` what was not. Equal ranks keep their order.
+    pub(in crate::broker) fn new(
+        mut concerns: Vec<Concern>,
+        scope: &str,
+        mut omitted: Vec<String>,
+    ) -> Self {
+        concerns.order_by_key(|concern| concern.rank);
+        let mut answer = Self::default();
+        let mut further = 0;
+        for concern in concerns {
+            if answer.findings.iter().any(|it| concern.repeats(it)) {
+                continue;
+            }
+            let shown = answer.findings.len() + answer.notes.len();
+            match concern.rank {
+                Rank::Note if shown < NOTES_MAX => answer.notes.push(concern),
+                Rank::Note => {}
+                _ if shown < FINDINGS_MAX => answer.findings.push(concern),
+                _ => further += 1,
+            }
+        }
+        answer.summary = match answer.findings.len() + further {
+            0 => format!("Nothing unusual in {scope}."),
+            count => format!("{} in {scope}.", counted(count, "finding")),
+        };
+        if further > 0 {
+            omitted.insert(0, format!("the last {}", counted(further, "finding")));
+        }
+        answer.omitted =
+            (!omitted.is_empty()).then(|| format!("Left out: {}.", omitted.join("; ")));
+        answer
+    }
+}

@@ -1,0 +1,414 @@
+//! Which causes and notes of a group belong in the short answer, and how high.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::membership::{exit_advice, exit_detail};
+use super::{Case, Cause, Diagnosis, LATE};
+use crate::api::{GroupKind, counted, quoted};
+use crate::auth::shell_command;
+use crate::broker::diagnosis::answer::{Concern, FRESH, Rank, first_sentence};
+use crate::broker::diagnosis::evidence::{Evidence, FIRST_PATIENCE, SAMPLE_INTERVAL};
+use crate::broker::diagnosis::facts::{Facts, Partition};
+use crate::broker::diagnosis::jumps::{GO_BACK, latest_jump};
+use crate::broker::diagnosis::members::Exit;
+use crate::broker::diagnosis::positions::Start;
+use crate::broker::diagnosis::{is_within, notes};
+
+/// The members of a group have their final partitions this long after the last join.
+const SETTLING_TIME: Duration = Duration::from_secs(10);
+/// A backlog that takes longer is worth a note.
+const LONG_BACKLOG: Duration = Duration::from_mins(10);
+
+const COMMIT_ADVICE: &str =
+    "Commit after processing, and when partitions are revoked; call close() at shutdown.";
+
+/// Fills [`Diagnosis::rank`] and [`Diagnosis::surprises`].
+pub(in crate::broker::diagnosis) fn rank(
+    diagnosis: &mut Diagnosis,
+    facts: &Facts<'_>,
+    evidence: &Evidence,
+    now: Duration,
+) {
+    let case = Case::new(facts, evidence, now);
+    diagnosis.rank = case.rank(diagnosis);
+    let surprises = [
+        case.earlier_jump()
+            .filter(|_| diagnosis.cause != Cause::RecordsDeleted),
+        case.lost_member(),
+        case.commits_one_short(),
+        case.starts_elsewhere()
+            .or_else(|| case.starts_over())
+            .or_else(|| case.redelivery()),
+        case.started_at_end(),
+        case.mixed_subscriptions()
+            .or_else(|| {
+                case.has_idle_members()
+                    .filter(|_| diagnosis.cause != Cause::FallingBehind)
+            })
+            .or_else(|| case.mixed_applications()),
+        case.delayed_fetches(),
+        case.rewound(),
+        case.resumed_at_end(),
+        case.lag_of_markers(),
+    ];
+    diagnosis.surprises = surprises.into_iter().flatten().collect();
+}
+
+impl Diagnosis {
+    pub(in crate::broker) fn into_concerns(
+        self,
+        group: &Rc<[u8]>,
+    ) -> impl Iterator<Item = Concern> + use<> {
+        let (cause, words) = self.cause.words();
+        let detail = self.detail.map(|it| format!(": {it}")).unwrap_or_default();
+        let own = self.rank.map(|rank| Concern {
+            group: Some(Rc::clone(group)),
+            topic: self.place.map(|place| place.0),
+            evidence: self.evidence.into_iter().next(),
+            advice: self.advice,
+            command: self.command.map(|words| format!("mini-broker {words}")),
+            ..Concern::new(
+                rank,
+                cause,
+                &format!("Group {} {words}{detail}", quoted(group)),
+            )
+        });
+        own.into_iter().chain(self.surprises)
+    }
+}
+
+impl<'a> Case<'a> {
+    fn rank(&self, diagnosis: &Diagnosis) -> Option<Rank> {
+        let stall = self
+            .longest_stall()
+            .min(self.evidence.reading_for(self.now));
+        let has_failed = !matches!(self.evidence.members.last_exit(), None | Some(Exit::Closed));
+        match diagnosis.cause {
+            // Its consumer may run on a schedule, or have been retired.
+            Cause::NoMembers if !has_failed => Some(Rank::notice_if(diagnosis.is_problem)),
+            _ if diagnosis.is_problem => Some(Rank::Problem),
+            Cause::UpToDate | Cause::StartedAtEnd => None,
+            Cause::CatchingUp => {
+                let is_slow = diagnosis.time_to_go.map_or(
+                    diagnosis.rates.is_some() || stall >= FIRST_PATIENCE,
+                    |time| time >= LONG_BACKLOG,
+                );
+                is_slow.then_some(Rank::Note)
+            }
+            Cause::LeftWithoutCommit => Some(Rank::notice_if(has_failed)),
+            Cause::WaitingForMember => Some(Rank::notice_if(stall >= SAMPLE_INTERVAL)),
+            // Its first batches may just be long.
+            Cause::NotFetching => Some(Rank::notice_if(
+                self.evidence.commits_often() || stall >= FIRST_PATIENCE,
+            )),
+            Cause::NotCommitting => Some(Rank::notice_if(self.unread > 0)),
+            Cause::Unassigned => self.is_settled().then_some(Rank::Notice),
+            Cause::UnknownTopic => Some(Rank::Problem),
+            _ => Some(Rank::Notice),
+        }
+    }
+
+    /// `words` continue a sentence that begins with the group.
+    fn concern(
+        &self,
+        rank: Rank,
+        cause: &'static str,
+        words: &str,
+        evidence: &str,
+        advice: &str,
+    ) -> Concern {
+        let text = format!("Group {} {words}", quoted(self.facts.group));
+        Concern {
+            group: Some(self.facts.group.into()),
+            evidence: Some(first_sentence(evidence)),
+            advice: Some(advice.to_owned()),
+            ..Concern::new(rank, cause, &text)
+        }
+    }
+
+    fn is_fresh(&self, at: Duration) -> bool {
+        is_within(Some(at), FRESH, self.now)
+    }
+
+    fn is_settled(&self) -> bool {
+        !self.facts.is_rebalancing
+            && !is_within(self.evidence.members.last_join, SETTLING_TIME, self.now)
+    }
+
+    /// The partitions that a consumer of this group has begun to read lately.
+    fn fresh_starts(&self) -> impl Iterator<Item = (&'a Partition<'a>, Start)> {
+        let starts = self
+            .partitions()
+            .filter_map(|it| Some((it, it.position.last_start?)));
+        starts.filter(|(_, start)| self.is_fresh(start.at) && !start.is_ambiguous)
+    }
+
+    fn reset_command(&self, topic: &str) -> String {
+        let command = format!("mini-broker groups reset --topic={topic} --to-earliest");
+        shell_command(&command, self.facts.group)
+    }
+
+    fn earlier_jump(&self) -> Option<Concern> {
+        let jump = latest_jump(self.facts, self.now).filter(|it| self.is_fresh(it.at));
+        let (cause, words) = Cause::RecordsDeleted.words();
+        if let Some(jump) = jump {
+            let words = format!("{words}, and then jumped over existing ones");
+            return Some(Concern {
+                command: Some(format!("mini-broker {}", jump.command)),
+                ..self.concern(Rank::Notice, cause, &words, &jump.text, GO_BACK)
+            });
+        }
+        let (partition, _) = self.fresh_starts().find(|(_, start)| {
+            start
+                .committed
+                .is_some_and(|offset| offset + 1 < start.earliest)
+        })?;
+        let advice = "Raise the topic's retention, or let the consumers keep up.";
+        Some(self.concern(
+            Rank::Notice,
+            cause,
+            words,
+            &notes::jump(partition, self.now)?,
+            advice,
+        ))
+    }
+
+    fn lost_member(&self) -> Option<Concern> {
+        self.evidence
+            .members
+            .departures
+            .iter()
+            .rev()
+            .find_map(|departure| {
+                let detail = exit_detail(departure).filter(|_| self.is_fresh(departure.at))?;
+                let has_left_records = self
+                    .fresh_starts()
+                    .any(|(_, it)| it.at >= departure.at && it.offset < it.end);
+                let words = format!("got its uncommitted records again: {detail}");
+                let is_timeout = departure.exit() != Exit::Died
+                    && self.evidence.members.last_join >= Some(departure.at);
+                (has_left_records || is_timeout).then(|| {
+                    self.concern(
+                        Rank::Notice,
+                        "member_lost",
+                        &words,
+                        &departure.sentence(self.now),
+                        &exit_advice(departure),
+                    )
+                })
+            })
+    }
+
+    fn commits_one_short(&self) -> Option<Concern> {
+        let mut committed = self
+            .partitions()
+            .filter(|it| it.committed.is_some() && it.records() > 0);
+        let first = committed.clone().next()?;
+        let is_short = |it: &Partition<'_>| {
+            it.next + 1 == it.end
+                && it
+                    .fetch
+                    .is_some_and(|fetch| fetch.offset >= it.end || it.position.equal_starts > 1)
+                && self.evidence.stall(it, self.now) >= SETTLING_TIME
+        };
+        committed.all(is_short).then(|| self.concern(
+            Rank::Notice,
+            "commits_one_short",
+            "leaves the last record of each partition uncommitted, and gets it again after a restart",
+            &format!("It has committed {} in {first}, which ends at {}.", first.next, first.end),
+            "Commit the offset of the processed record plus one.",
+        ))
+    }
+
+    fn starts_elsewhere(&self) -> Option<Concern> {
+        let (partition, start) = self.fresh_starts().find(|(_, it)| {
+            it.committed.is_some_and(|offset| {
+                offset != it.offset && (it.earliest..=it.end).contains(&offset)
+            })
+        })?;
+        let effect = if Some(start.offset) < start.committed {
+            "reads records again"
+        } else {
+            "skips records"
+        };
+        Some(self.concern(
+            Rank::Notice,
+            "ignores_commits",
+            &format!("{effect}, because a consumer does not start at the committed offset"),
+            &notes::jump(partition, self.now)?,
+            "Unless that is intended, remove the seek or the start offset from the consumer.",
+        ))
+    }
+
+    fn starts_over(&self) -> Option<Concern> {
+        let mut starts = self.fresh_starts().filter(|(_, it)| it.offset < it.end);
+        let evidence = starts.find_map(|(it, _)| notes::repeated_start(it))?;
+        self.facts.lacks_offsets().then(|| {
+            self.concern(
+            Rank::Notice,
+            "starts_over",
+            "has never committed an offset, so each new consumer gets the same records again",
+            &evidence,
+            "Set enable.auto.commit=true, or commit after processing; call close() at shutdown.",
+        )
+        })
+    }
+
+    fn redelivery(&self) -> Option<Concern> {
+        let evidence = self
+            .fresh_starts()
+            .find_map(|(it, _)| notes::overlap(it, self.now))?;
+        let words = "got uncommitted records again after a restart or rebalance";
+        Some(self.concern(Rank::Note, "redelivered", words, &evidence, COMMIT_ADVICE))
+    }
+
+    fn started_at_end(&self) -> Option<Concern> {
+        let partition = self.partitions().find(|it| it.skipped() > 0)?;
+        let gets_nothing = !self.partitions().any(Partition::has_grown);
+        // Without a commit, each restart skips what arrived in between.
+        let began = partition.position.began?;
+        let has_gap = partition.position.first_offset < Some(began.offset);
+        if !(self.is_fresh(began.at) || gets_nothing && self.is_reading) {
+            return None;
+        }
+        let skipped: u64 = self.partitions().map(Partition::skipped).sum();
+        let evidence = format!(
+            "It had no committed offset, and began after {}.",
+            counted(skipped, "existing record")
+        );
+        let advice = "Set auto.offset.reset=earliest for new groups; most clients default to latest. To read the topic from its start, stop the consumers and run:";
+        let (cause, words) = Cause::StartedAtEnd.words();
+        Some(Concern {
+            command: Some(self.reset_command(partition.topic)),
+            ..self.concern(
+                Rank::notice_if(gets_nothing || has_gap),
+                cause,
+                words,
+                &evidence,
+                advice,
+            )
+        })
+    }
+
+    fn mixed_subscriptions(&self) -> Option<Concern> {
+        let evidence = notes::subscriptions(self.facts)?;
+        Some(self.concern(
+            Rank::notice_if(self.is_settled()),
+            "shared_group_id",
+            "may be shared by different applications, which then rebalance each other",
+            &evidence,
+            "Give each application its own group.id.",
+        ))
+    }
+
+    /// The id of a classic member begins with its client id.
+    fn mixed_applications(&self) -> Option<Concern> {
+        let ids = self.facts.roster.iter().map(|member| &member.id);
+        let mut names = ids
+            .filter_map(|id| id.split(|c: char| !c.is_ascii_alphabetic()).next())
+            .filter(|name| name.len() > 2);
+        let first = names
+            .next()
+            .filter(|_| self.facts.kind == GroupKind::Classic)?;
+        let other = names.find(|name| *name != first)?;
+        Some(self.concern(
+            Rank::Note,
+            "shared_group_id",
+            "has clients with different names, and each gets only a part of the records",
+            &format!("Their ids begin with {first} and {other}."),
+            "An application that needs every record needs its own group.id.",
+        ))
+    }
+
+    fn has_idle_members(&self) -> Option<Concern> {
+        let (facts, idle) = (self.facts, self.idle_members());
+        if idle == 0 || facts.is_filtered || !facts.missing_topics.is_empty() {
+            return None;
+        }
+        let advice = match facts.partitions.len() {
+            0 if facts.kind == GroupKind::Classic && !facts.has_assignment => return None,
+            0 => {
+                "Check the subscription: a pattern finds a new topic only after metadata.max.age.ms."
+            }
+            _ => self.idle_advice(),
+        };
+        let words = format!(
+            "has {} without a partition, and so without records",
+            counted(idle, "member")
+        );
+        let evidence = format!(
+            "It has {} for {}.",
+            counted(facts.members, "member"),
+            counted(facts.partitions.len(), "partition")
+        );
+        Some(self.concern(
+            Rank::notice_if(self.is_settled()),
+            "idle_members",
+            &words,
+            &evidence,
+            advice,
+        ))
+    }
+
+    fn delayed_fetches(&self) -> Option<Concern> {
+        let evidence = self
+            .partitions()
+            .find_map(notes::batching)
+            .filter(|_| self.is_reading)?;
+        let words = "has asked the broker to collect records before it delivers them";
+        let advice = "Lower fetch.min.bytes or fetch.max.wait.ms.";
+        Some(self.concern(Rank::Notice, "delayed_fetches", words, &evidence, advice))
+    }
+
+    fn rewound(&self) -> Option<Concern> {
+        let (partition, (at, ..)) = self
+            .partitions()
+            .find_map(|it| Some((it, it.position.rewind.filter(|it| self.is_fresh(it.0))?)))?;
+        // An operator resets a group while its consumers are stopped.
+        let was_running =
+            self.evidence.reading_for(self.now) > self.now.saturating_sub(at) + SAMPLE_INTERVAL;
+        Some(self.concern(
+            Rank::notice_if(was_running),
+            "commit_moved_back",
+            "has moved its committed offset back, which repeats records",
+            &notes::rewind(partition, self.now)?,
+            "Unless that was a reset, commit each partition's offsets in order, from one consumer.",
+        ))
+    }
+
+    fn resumed_at_end(&self) -> Option<Concern> {
+        let (partition, evidence) = self
+            .fresh_starts()
+            .find_map(|(it, _)| Some((it, notes::resumed(it)?)))?;
+        let gets_nothing = self.facts.members <= 1
+            && self
+                .fresh_starts()
+                .all(|(it, start)| start.offset == it.end);
+        let words =
+            "resumed at its committed offsets, which are at the end, so it gets only new records";
+        let advice = "A committed offset overrides auto.offset.reset. To read everything again, stop the consumers and run:";
+        gets_nothing.then(|| Concern {
+            command: Some(self.reset_command(partition.topic)),
+            ..self.concern(Rank::Note, "resumed_at_end", words, &evidence, advice)
+        })
+    }
+
+    fn lag_of_markers(&self) -> Option<Concern> {
+        let has_markers = self
+            .partitions()
+            .any(|it| it.committed.is_some() && it.next < it.end);
+        let is_lasting = self.unread == 0 && self.evidence.reading_for(self.now) >= LATE;
+        let evidence = self
+            .unreadable_lag()
+            .filter(|_| has_markers && is_lasting)?;
+        let words = "has read every record, although its lag is not 0";
+        Some(self.concern(
+            Rank::Note,
+            "lag_of_markers",
+            words,
+            &evidence,
+            "Nothing needs to be done.",
+        ))
+    }
+}

@@ -1,0 +1,123 @@
+//! Chooses the groups and topics of a short answer, so that its cost is bounded.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::answer::{Concern, Rank};
+use super::{Viewer, is_within};
+use crate::api::{Now, PartitionHealth, counted};
+use crate::auth::Resource;
+use crate::broker::Broker;
+use crate::broker::registry::{Topic, is_internal};
+use crate::broker::usage::Client;
+use crate::fs::Fs;
+use crate::ordered::SharedSort;
+use crate::work;
+
+/// A topic without a connected client counts as active for so long after its last use.
+const ACTIVE: Duration = Duration::from_hours(1);
+
+impl<F: Fs> Broker<F> {
+    /// Up to `count` visible groups: the most recently active, and then others by name.
+    pub(in crate::broker) fn recent_groups(
+        &self,
+        viewer: &dyn Viewer,
+        count: usize,
+    ) -> Vec<Rc<[u8]>> {
+        let observed = self.observations.groups.iter();
+        let mut observed: Vec<_> = observed.map(|(name, it)| (it.last_active, name)).collect();
+        work::charge(observed.len() * work::ITEM + count * work::CALL);
+        observed.order_by_key(|(at, _)| Reverse(*at));
+        let active = observed
+            .into_iter()
+            .map(|(_, name)| Rc::clone(name))
+            .filter(|name| viewer.may_know(Resource::Group(name)));
+        let all = std::iter::successors(viewer.next_group(None), |last| {
+            viewer.next_group(Some(&**last))
+        });
+        let mut seen = HashSet::new();
+        active
+            .chain(all)
+            .filter(|name| seen.insert(Rc::clone(name)))
+            .take(count)
+            .collect()
+    }
+
+    /// The visible active topics, the most recently used first, and the number of idle ones.
+    pub(in crate::broker) fn recent_topics(
+        &self,
+        viewer: &dyn Viewer,
+        now: Now,
+    ) -> (Vec<Vec<u8>>, usize) {
+        let mut active = Vec::new();
+        let mut idle = 0;
+        for topic in self.store.topics.iter() {
+            work::charge((4 + topic.partitions.len()) * work::ITEM);
+            let name = topic.name.as_bytes();
+            if is_internal(&topic.name) || !viewer.may_know(Resource::Topic(name)) {
+                continue;
+            }
+            match last_use(topic, now.mono) {
+                Some(at) => active.push((at, name.to_owned())),
+                None => idle += 1,
+            }
+        }
+        active.order_by_key(|(at, _)| Reverse(*at));
+        (active.into_iter().map(|(_, name)| name).collect(), idle)
+    }
+
+    /// The topics of a group, including those that its last members left without a commit.
+    pub(in crate::broker) fn topics_read_by(&self, group: &[u8]) -> Vec<Vec<u8>> {
+        let evidence = self.observations.groups.get(group);
+        let former = evidence
+            .into_iter()
+            .flat_map(|it| it.positions.topics.keys())
+            .map(|name| &**name);
+        let mut seen = HashSet::new();
+        let names = self
+            .topics_of_group(group)
+            .chain(former)
+            .filter(|name| seen.insert(*name));
+        names.map(|name| name.as_bytes().to_owned()).collect()
+    }
+
+    /// Reports damage in the wanted topics, whether or not they are active.
+    pub(in crate::broker) fn damage_concern(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Option<Concern> {
+        let store = &self.store;
+        let damaged = store
+            .partitions
+            .iter()
+            .filter(|it| it.health() == PartitionHealth::Damaged);
+        let damaged = damaged.filter_map(|it| Some(&*store.topics.get(it.topic)?.name));
+        let unserved = store.unserved.keys().map(|name| &**name);
+        let topics: HashSet<&str> = damaged
+            .chain(unserved)
+            .filter(|name| is_wanted(name))
+            .collect();
+        let first = *topics.iter().min()?;
+        let text = format!(
+            "Partitions of {} are damaged or offline, starting with {first}.",
+            counted(topics.len(), "topic")
+        );
+        Some(Concern {
+            topic: Some(first.to_owned()),
+            advice: Some("To list them, each with its remedy:".to_owned()),
+            command: Some("mini-broker status".to_owned()),
+            ..Concern::new(Rank::Failure, "damage", &text)
+        })
+    }
+}
+
+/// `None` if the topic is idle.
+fn last_use(topic: &Topic, now: Duration) -> Option<Duration> {
+    let usage = &topic.usage;
+    let clients = [usage.writers.list(), usage.readers.list()].concat();
+    let last = clients.iter().map(|client| client.seen.get()).max();
+    let last = last.max(usage.recreated);
+    last.filter(|_| is_within(last, ACTIVE, now) || clients.iter().any(Client::is_connected))
+}

@@ -1,0 +1,185 @@
+//! Why a producer is slow, or does not notice a loss.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::case::{Case, key_of};
+use super::report::Finding;
+use super::report::Section::Writers;
+use crate::api::counted;
+use crate::api::units::duration_in_words;
+use crate::auth::quota::Direction;
+use crate::broker::Broker;
+use crate::broker::diagnosis::answer::Rank;
+use crate::broker::usage::Client;
+use crate::fs::Fs;
+
+/// Fewer connections may be restarts.
+const CHURN_CONNECTIONS_MIN: u64 = 10;
+/// Waiting for fewer records, and for less time, has slowed nobody down.
+const WAITED_MIN: (u32, Duration) = (1000, Duration::from_secs(2));
+/// With fewer or rarer transactions, their cost does not matter.
+const LONE_TRANSACTIONS_MIN: u64 = 100;
+const LONE_TRANSACTION_INTERVAL_MS: u64 = 40;
+/// A record that is older on arrival has an event time: clients give up after `delivery.timeout.ms`.
+const NOTICEABLE_DELAY_MS: Range<i64> = 900..120_000;
+
+pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
+    let writers = case.recent(&case.writers);
+    let slowness = writers
+        .iter()
+        .find_map(|it| throttled(case, it, broker))
+        .or_else(|| lone_transactions(case))
+        .or_else(|| writers.iter().find_map(|it| one_by_one(case, it)))
+        .or_else(|| writers.iter().find_map(|it| delayed(case, it)));
+    let found = [
+        slowness,
+        writers.iter().find_map(|it| reconnects(case, it)),
+        short_lived_writers(case, &writers),
+        writers.iter().find_map(|it| unacknowledged(case, it)),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+fn throttled<F: Fs>(case: &Case<'_>, client: &Client, broker: &Broker<F>) -> Option<Finding> {
+    let until = *broker
+        .observations
+        .throttled
+        .get(&(Direction::Produce, key_of(client)))?;
+    let text = format!(
+        "{} exceeded its producer_byte_rate, last {}.",
+        case.name(client),
+        case.ago(until)
+    );
+    let finding = Writers
+        .warning("producer_throttled", text)
+        .advise("Raise or remove the quota of its user or client id, or compress the records.")
+        .brief(
+            Rank::Notice,
+            "has a producer that is slowed down by a quota",
+        );
+    case.is_fresh(until).then_some(finding)
+}
+
+fn lone_transactions(case: &Case<'_>) -> Option<Finding> {
+    let (count, (first_ms, last_ms)) = (case.sample.lone_transactions, case.sample.times?);
+    if count < LONE_TRANSACTIONS_MIN || 10 * count < 9 * case.sample.records {
+        return None;
+    }
+    let text = format!(
+        "A transaction marker follows each of {}.",
+        case.of_sample(count)
+    );
+    let is_busy = first_ms.abs_diff(last_ms) <= count * LONE_TRANSACTION_INTERVAL_MS;
+    Some(
+        Writers
+            .fact("transaction_per_record", text)
+            .advise("If it is too slow, put more records into each transaction.")
+            .brief(
+                Rank::notice_if(is_busy),
+                "has a producer that commits a transaction for each record of a partition",
+            ),
+    )
+}
+
+fn one_by_one(case: &Case<'_>, client: &Client) -> Option<Finding> {
+    let series = client.one_by_one.get();
+    let interval = series.time.checked_div(series.writes)?;
+    let text = format!(
+        "{} sent at least {} in a request each, {interval:.1?} apart.",
+        case.name(client),
+        counted(series.writes, "record")
+    );
+    let matters = series.writes >= WAITED_MIN.0 || series.time >= WAITED_MIN.1;
+    let is_typical = 10 * u64::from(series.writes) >= client.records.get();
+    let advice = "Do not call flush(), get() or await after each send: send many records, and wait once. If each must wait, set linger.ms=0. Also check that batch.size allows batches.";
+    let rank = (is_typical && case.is_fresh(series.end)).then_some(Rank::notice_if(matters));
+    Some(Writers.fact("waits_for_each_record", text).advise(advice)
+        .brief(rank, "has a producer that is slow because it waits for each record before it sends the next"))
+}
+
+fn delayed(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
+    let delay_ms = client.delay_ms.get();
+    if !NOTICEABLE_DELAY_MS.contains(&delay_ms) {
+        return None;
+    }
+    let per_batch = client.records.get().checked_div(client.writes.get())?;
+    let text = format!(
+        "{} sends batches of {} on average, and the last arrived {} after its timestamp.",
+        case.name(client),
+        counted(per_batch, "record"),
+        duration_in_words(delay_ms)
+    );
+    let is_queueing = per_batch <= 2 && client.writes.get() >= u64::from(WAITED_MIN.0);
+    let advice = if is_queueing {
+        "Raise batch.size or batch.num.messages, so that more records share a request."
+    } else {
+        "Lower linger.ms; if its buffer is full, raise batch.size or compress. A late clock looks the same."
+    };
+    let rank = (is_queueing || client.is_connected()).then_some(Rank::notice_if(is_queueing));
+    Some(
+        Writers
+            .fact("delayed_in_producer", text)
+            .advise(advice)
+            .brief(rank, "gets records that have waited in their producer"),
+    )
+}
+
+/// Whether most of its connections have closed, after about one write each.
+fn is_short_lived(client: &Rc<Client>) -> bool {
+    let connections = client.connections.get();
+    client.settings.protocol != "http"
+        && client.writes.get() < 2 * connections
+        && 2 * (Rc::weak_count(client) as u64) < connections
+}
+
+fn churn(case: &Case<'_>, client: &Client, text: String) -> Finding {
+    // A command that loads a file now and then is not slowed down by its connection.
+    let is_per_record = client.records.get() < 2 * client.writes.get();
+    let is_application = client.settings.protocol == "kafka";
+    let rank = (is_per_record && case.is_fresh(client.seen.get()))
+        .then_some(Rank::notice_if(is_application));
+    Writers.warning("connection_per_write", text).advise(
+        "Create one producer and reuse it. A new one for each record is slow, cannot batch, and gives no order between its records and the next producer's.",
+    )
+    .brief(rank, "gets a new producer for each record, which is slow")
+}
+
+fn reconnects(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
+    let connections = client.connections.get();
+    (connections >= CHURN_CONNECTIONS_MIN && is_short_lived(client)).then(|| {
+        churn(
+            case,
+            client,
+            format!(
+                "{} opens a new connection for almost every record or batch: {} for {}.",
+                case.name(client),
+                counted(connections, "connection"),
+                counted(client.writes.get(), "write")
+            ),
+        )
+    })
+}
+
+/// Java and kafka-python give each producer of a process a new client id.
+fn short_lived_writers(case: &Case<'_>, writers: &[&Rc<Client>]) -> Option<Finding> {
+    let client = writers.iter().find(|it| is_short_lived(it))?;
+    let count = writers.iter().filter(|it| is_short_lived(it)).count();
+    (count as u64 >= CHURN_CONNECTIONS_MIN).then(|| {
+        churn(case, client, format!(
+            "{} each connected, wrote once and left, as when an application creates a new producer for every record.",
+            counted(count, "producer")
+        ))
+    })
+}
+
+fn unacknowledged(case: &Case<'_>, client: &Client) -> Option<Finding> {
+    (client.settings.acks == Some(0)).then(|| {
+        let text = format!(
+            "{} writes with acks=0, so it does not notice when a record is refused or lost on the way.",
+            case.name(client)
+        );
+        Writers.fact("acks_0", text).advise("Set acks=all if every record matters.")
+    })
+}

@@ -1,0 +1,76 @@
+//! Recognizes a producer that waits for each record before it sends the next.
+//!
+//! A producer with little traffic also sends single records. But it pauses between them, whereas
+//! this one creates each record as soon as the previous one is acknowledged.
+
+use std::time::Duration;
+
+use crate::api::Now;
+
+/// The time from an acknowledgement to the next record of a tight loop.
+const TURNAROUND: Duration = Duration::from_millis(2);
+/// A record that is up to this much older than the previous write has not waited for it. With a
+/// larger difference, it has waited in a queue, or its timestamp says nothing.
+const OVERLAP_MS: i64 = 50;
+/// A series is judged after so many writes, or after fewer that took long.
+const SERIES_WRITES: u32 = 200;
+const SLOW_SERIES: (u32, Duration) = (10, Duration::from_secs(5));
+
+/// Consecutive writes of one record each.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Series {
+    pub(super) writes: u32,
+    pub(super) time: Duration,
+    pub(super) end: Duration,
+}
+
+/// The current series of one connection.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Pace {
+    last: Now,
+    start: Duration,
+    writes: u32,
+    /// The time in which the producer had nothing to send.
+    paused: Duration,
+}
+
+impl Pace {
+    /// Returns a completed series, unless pauses took three quarters of its time.
+    /// `sync` is how long an acknowledgement waits for the disk.
+    #[inline]
+    pub(super) fn note_write(
+        &mut self,
+        records: u32,
+        created_ms: Option<i64>,
+        sync: Duration,
+        now: Now,
+    ) -> Option<Series> {
+        let last = std::mem::replace(&mut self.last, now);
+        if records > 1 || now.mono == last.mono {
+            self.writes = 0;
+            return None;
+        }
+        let gap = now.mono.saturating_sub(last.mono);
+        let created_after_ms = created_ms.map(|ms| ms.saturating_sub(last.wall_ms));
+        let pause = match created_after_ms {
+            Some(ms @ 0..) => gap.min(Duration::from_millis(ms.unsigned_abs())),
+            _ => gap,
+        };
+        if self.writes == 0 || created_after_ms.is_some_and(|ms| (-OVERLAP_MS..0).contains(&ms)) {
+            (self.start, self.writes, self.paused) = (now.mono, 0, Duration::ZERO);
+        } else if pause > TURNAROUND + sync {
+            self.paused += gap;
+        }
+        self.writes += 1;
+        let time = now.mono.saturating_sub(self.start);
+        if self.writes < SERIES_WRITES && (self.writes < SLOW_SERIES.0 || time < SLOW_SERIES.1) {
+            return None;
+        }
+        let writes = std::mem::take(&mut self.writes);
+        (4 * self.paused < 3 * time).then_some(Series {
+            writes,
+            time,
+            end: now.mono,
+        })
+    }
+}

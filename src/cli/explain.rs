@@ -1,0 +1,70 @@
+//! `mini-broker explain`: the short answer. The broker has escaped all text.
+
+use std::process::ExitCode;
+
+use serde_json::Value;
+
+use super::Failure;
+use super::online::Connect;
+use super::report::{cell, list, next_step, print};
+use crate::api::ErrorCode;
+
+/// Say what is unusual, worst first, and how to fix it.
+///
+/// Without a name, it covers warnings, refusals, and the most recently active 1,000 groups and 20 topics.
+/// `groups explain` and `topics explain` show all facts. Exits with 0 whatever it finds.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_long_help = "Examples:\n  mini-broker explain\n  mini-broker explain orders --json"
+)]
+pub(super) struct Args {
+    /// A group, which includes its topics, or a topic, which includes its groups
+    name: Option<String>,
+
+    /// Print one JSON object: summary, findings, notes, omitted
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    match args.connect.admin()?.why(args.name.as_deref()) {
+        Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => Err(Failure::Failed(
+            "the broker is too old for this command; upgrade it, or use `mini-broker groups explain`".to_owned(),
+        )),
+        result => print(result?, args.json, render).map(|()| ExitCode::SUCCESS),
+    }
+}
+
+fn render(answer: &Value) -> String {
+    let headline = ["summary", "omitted"]
+        .into_iter()
+        .filter_map(|key| cell(answer, key));
+    let mut lines = vec![headline.collect::<Vec<_>>().join(" ")];
+    let findings = list(answer, "findings");
+    for (number, finding) in (1..).zip(findings) {
+        let is_problem = finding.get("severity").is_some_and(|it| it == "problem");
+        let label = if is_problem { "Problem" } else { "Unusual" };
+        lines.push(format!(
+            "\n{number}. {label}: {}",
+            sentences(finding).join("\n   ")
+        ));
+    }
+    let gap = if findings.is_empty() { "" } else { "\n" };
+    for note in list(answer, "notes") {
+        lines.push(format!("{gap}Note: {}", sentences(note).join(" ")));
+    }
+    lines.join("\n")
+}
+
+/// The cause, the evidence and the fix.
+fn sentences(finding: &Value) -> Vec<String> {
+    let parts = [
+        cell(finding, "text"),
+        cell(finding, "evidence"),
+        next_step(finding),
+    ];
+    parts.into_iter().flatten().collect()
+}
