@@ -16,6 +16,8 @@ import { excerpt, markIn, unescaped } from './highlight.js';
 const HEX = 4096;
 const HEADER_HEX = 256;
 const PREVIEW_HEX = 96;
+/** A header with more characters stands below its name. */
+const HEADER_INLINE_MAX = 40;
 
 /** @type {Record<string, string>} */
 const NUMBER_DECODERS = { int: 'integer', uint: 'unsigned integer', float: 'float' };
@@ -129,9 +131,11 @@ function headers(record, href, onfield) {
   const content = (name, value, base64) => {
     const integer = headerInteger([name, value, base64]);
     if (integer) return [integer.digits, ' ', h('small', {}, `(${hexPairs(integer.bytes)})`)];
+    // A line break at the very end is more likely a mistake, so it stays marked.
+    if (value?.trimEnd().includes('\n')) return h('pre.value.lines', { tabindex: 0 }, shown(value.replaceAll('\r\n', '\n'), { lines: true }));
     return base64 != null ? bytes(base64) : value == null ? tag('null') : value === '' ? tag('empty') : shown(value);
   };
-  const rows = list.flatMap(([name, value, base64]) => [h('dt', {}, shown(name)), h('dd', {}, content(name, value, base64))]
+  const rows = list.flatMap(([name, value, base64]) => [h('dt', {}, shown(name)), h(value?.length > HEADER_INLINE_MAX ? 'dd.long' : 'dd', {}, content(name, value, base64))]
     .map((cell) => {
       for (const match of matchesIn(record, 'header')) if (match.name === name) markIn(cell, match);
       return clickable(cell, headerField([name, value, base64]), onfield);
@@ -183,10 +187,11 @@ function copyLinks(/** @type {string} */ topic, /** @type {LogRecord} */ { parti
   // Spring adds the header again at each retry topic, so the first is the original.
   const origin = list.find((/** @type {string[]} */ [name]) => ORIGIN_HEADERS.includes(name))?.[1] ?? '';
   const isOther = origin !== topic && /^[\w.-]{1,249}$/.test(origin);
-  return [h('a.copy', { href }, 'Produce a copy'), isOther && h('a.copy', { href: `${href}?to=${origin}` }, `Send back to ${origin}`)];
+  return [isOther && h('a.copy.primary', { href: `${href}?to=${origin}` }, `Send back to ${origin}`), h('a.copy', { href }, 'Produce a copy')];
 }
 
-export function card(topic, record, /** @type {{ zone?: string, onfield?: OnField }} */ { zone = '', onfield } = {}) {
+/** `controls` join the record's own actions. */
+export function card(topic, record, /** @type {{ zone?: string, onfield?: OnField, controls?: HTMLElement[] }} */ { zone = '', onfield, controls = [] } = {}) {
   const { partition, offset } = record;
   const lines = commands(topic, record);
   const at = (part) => `${download(topic, partition, offset, part)}${record.uncommitted ? '?isolation=uncommitted' : ''}`;
@@ -195,17 +200,16 @@ export function card(topic, record, /** @type {{ zone?: string, onfield?: OnFiel
     has[part] && h('small', {}, size(record[`${part}_bytes`] ?? bytesOf(record, part).length)),
     textOf(record, part) && !record[`${part}_bytes`] ? copyButton(() => textOf(record, part), `Copy ${part}`) : null);
   return h('article.record', { 'aria-label': `Record ${offset}` },
+    h('div.tools.pinned', {}, copyLinks(topic, record), controls),
+    h('div.tools', {}, h('span', {}, 'Copy as'), ...Object.entries(lines).map(([name, line]) => copyButton(() => line, name)),
+      copyButton(() => jsonLine(record), 'JSON')),
+    (has.key || has.value) && h('div.tools', {}, h('span', {}, 'Download'),
+      ...['value', 'key'].filter((part) => has[part]).map((part) => h('a.copy', { href: at(part), download: '' }, part))),
     facts([
       ['Offset', h('a', { href: `${toTopic(topic)}/${partition}?offset=${offset}`, title: 'See how it is found' }, `${partition} / ${offset}`)],
       [`Time (${zoneName(zone)})`, timeOf(record, zone)],
     ]),
     title('key', 'Key'), readable(record, 'key', at('key'), { zone, onfield }),
     title('value', 'Value'), readable(record, 'value', at('value'), { zone, onfield }),
-    headers(record, at('headers'), onfield),
-    h('div.tools', {}, h('span', {}, 'Resend'), ...copyLinks(topic, record)),
-    h('div.tools', {}, h('span', {}, 'Copy as'), ...Object.entries(lines).map(([name, line]) => copyButton(() => line, name)),
-      copyButton(() => jsonLine(record), 'JSON')),
-    (has.key || has.value) && h('div.tools', {}, h('span', {}, 'Download'),
-      ...['value', 'key'].filter((part) => has[part]).map((part) => h('a.copy', { href: at(part), download: '' }, part))));
+    headers(record, at('headers'), onfield));
 }
-

@@ -17,15 +17,25 @@ function shortTime(/** @type {LogRecord} */ record, /** @type {string} */ zone) 
   return text.startsWith(time(Date.now(), zone).slice(0, 11)) ? text.slice(11) : text.slice(0, 19);
 }
 
+/** Keys often differ only at their end, so a long one is shortened in its middle. Only ASCII is safe to split anywhere. */
+function keepEnd(/** @type {HTMLElement} */ content) {
+  const last = content.querySelector('.after bdi') ?? content;
+  const [, start, end] = /^([ -~]{8,})([ -~]{8})$/.exec(last.textContent) ?? [];
+  if (!start || last.firstElementChild) return content;
+  last.textContent = start;
+  return h('span.excerpt', {}, last === content ? content : [...content.children], h('span.end', {}, end));
+}
+
 /** The content of the cell for a key or value. A match in a header has no column, so it precedes the value. */
 function cellContent(/** @type {LogRecord} */ record, /** @type {string} */ part) {
   const [match] = matchesIn(record, part).filter(({ text }) => text);
   const [header] = part === 'value' ? matchesIn(record, 'header') : [];
+  const content = match ? excerpt(match, textOf(record, part) ?? '', formatOf(record, part)) : preview(record, part);
   return [
     part === 'value' && record.transaction && h('mark', {}, record.transaction),
     lacksSchema(record, part) && h('mark', {}, 'no schema'),
     header && h('span.in-header', {}, h('i.tag', {}, shown(`header ${header.name}`)), ' ', excerpt(header)),
-    match ? excerpt(match, textOf(record, part) ?? '', formatOf(record, part)) : preview(record, part),
+    part === 'key' ? keepEnd(content) : content,
   ].filter(Boolean).flatMap((node, i) => (i ? [' ', node] : [node]));
 }
 
@@ -63,7 +73,10 @@ export function recordList({ signal, columns, zone, open, isOpen }) {
     ...columns.map((_, i) => (/** @type {LogRecord} */ record) => valuesOf(record)[i]),
   ];
   const heads = ['entry', 'Partition / offset', `Time (${zoneName(zone)})`, 'Key', ...columns, 'Value'];
-  const made = list({ signal, label: 'Records', height: 30, row, heads, sortKeys, inner: true, onactive: open });
+  // On a phone, the key and the value each get a line.
+  const isStacked = matchMedia('(max-width: 760px)').matches;
+  const made = list({ signal, label: 'Records', height: isStacked ? 50 : 30, row, heads, sortKeys, inner: true, onactive: open });
   made.element.style.setProperty('--narrow-columns', String(columns.length + 1));
+  made.element.classList.toggle('stacked', isStacked);
   return made;
 }

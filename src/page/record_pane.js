@@ -31,9 +31,8 @@ export function recordPane({ topic, onclose, onfilter, oncolumn }) {
   return {
     element,
     show(/** @type {import('./search.js').LogRecord} */ record, /** @type {string} */ zone) {
-      element.replaceChildren(
-        h('div.close', {}, copyButton(() => location.href, 'Copy link'), ' ', h('button.copy', { type: 'button', 'aria-label': 'Close', onclick: onclose }, '×')),
-        card(topic, record, { zone, onfield }), h('p.quiet', {}, 'Click a field to filter by it, or to make it a column.'), menu);
+      const controls = [copyButton(() => location.href, 'Copy link'), h('button.copy.close', { type: 'button', 'aria-label': 'Close', onclick: onclose }, '×')];
+      element.replaceChildren(card(topic, record, { zone, onfield, controls }), h('p.quiet', {}, 'Click a field to filter by it, or to make it a column.'), menu);
       element.classList.add('open');
       element.querySelector('.hit')?.scrollIntoView({ block: 'nearest' });
     },
