@@ -1,17 +1,27 @@
 // Read-only views of the connected clients, and of users and ACLs.
 
 import { get, poll } from './api.js';
-import { refusalEntry } from './attention.js';
-import { commandLine, h, notice, put, renew, search } from './dom.js';
-import { count, many, size } from './format.js';
+import { commandLine, h, notice, put, renew, search, shown } from './dom.js';
+import { message } from './findings.js';
+import { ZONE, count, many, size, time } from './format.js';
 import { keyed, table } from './list.js';
 
 /**
  * @typedef {{main: HTMLElement, signal: AbortSignal}} View
  * @typedef {{address: string, user: string, protocol: ?string, tls: boolean, client: ?string, software: ?string, sent_bytes: number, queued_bytes: number}} Client
+ * @typedef {{client: ?string, host: string, user: string, api: string, error: string, topic: ?string, group: ?string, count: number, last_ms: number, reason: string, fix: ?string}} Refused
  * @typedef {{user: string, admin: boolean}} User
  * @typedef {{permission: string, user: string, operation: string, type: string, name: string, pattern: string, host: string}} Acl
  */
+
+/** Who was refused and why, and then the fix and the details. */
+function refusalEntry(/** @type {Refused} */ it) {
+  const subject = [it.topic && `topic ${it.topic}`, it.group && `group ${it.group}`, it.user !== 'ANONYMOUS' && `user ${it.user}`];
+  const details = [it.api, it.error, ...subject, `${it.count === 1 ? 'once,' : `${count(it.count)} times, last`} at ${time(it.last_ms).slice(11, 19)} (${ZONE})`];
+  return h('li', {}, h('span.bad', {}, 'Refused'), h('div', {},
+    h('b', {}, shown(it.client ? `${it.client} at ${it.host}` : it.host)), ': ', message(it.reason),
+    h('div', {}, it.fix && ['Fix: ', message(it.fix)]), h('small', {}, shown(details.filter(Boolean).join(' · ')))));
+}
 
 /** The items that have the typed text in one of their strings. */
 const matching = (/** @type {object[]} */ items, /** @type {HTMLInputElement} */ find) => items.filter((item) => Object.values(item)

@@ -18,6 +18,8 @@ export const link = { connected() {}, hasProxy: false };
 
 /** A broker that takes longer than this, in ms, counts as gone. */
 const PATIENCE = 15000;
+/** The additional time for a short answer, on which a busy broker works only between other requests. */
+const ANSWER_WAIT = 120000;
 
 const path = (parts) => parts.map((part) => encode(String(part))).join('/');
 
@@ -73,6 +75,10 @@ export const send = (/** @type {string} */ method, /** @type {string[]} */ parts
 export const getGroup = (/** @type {string} */ name, /** @type {AbortSignal} */ signal, parameters = {}) => (/^\.\.?$/.test(name)
   ? get(['groups'], { name, ...parameters }, signal) : get(['groups', name], parameters, signal));
 
+/** The short answer. Unlike `get`, this keeps a group name that is empty or not UTF-8. */
+export const getAnswer = (/** @type {Record<string, string>} */ subject, /** @type {AbortSignal} */ signal) => look(
+  `api/explain?${Object.entries(subject).map(([kind, name]) => `${kind}=${encode(name)}`).join('&')}`, signal, ANSWER_WAIT);
+
 export const download = (topic, partition, offset, part) => `api/${path(['topics', topic, 'partitions', partition, 'records', offset, part])}`;
 
 export const sleep = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
@@ -120,7 +126,7 @@ export async function persist(/** @type {() => Promise<any>} */ task, /** @type 
 
 /** A slow poll, such as that of 100,000 groups, pauses for this multiple of its duration, up to `PAUSE_MAX` ms. */
 const PAUSE_FACTOR = 10;
-const PAUSE_MAX = 20000;
+const PAUSE_MAX = 10000;
 
 /** Runs `task` again and again, at least `pause` ms apart, while the page can be seen. `notice` shows why the broker refuses. */
 export async function poll(signal, pause, notice, task) {

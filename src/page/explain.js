@@ -1,9 +1,11 @@
-// The same as `topics explain`. The broker reads a sample of records for it, so the view loads only on request.
+// A topic's short answer, its clients, and all of `topics explain`. The broker reads records for it, so the view loads only on request.
 
+import { answerSection } from './answer.js';
 import { Refusal, insist } from './api.js';
 import { h, heading, notice, put, shown } from './dom.js';
-import { factTable, finding, message, section, suggestedCommand } from './findings.js';
-import { ago, count, groupLabel, time, toGroup, toTopic, unescaped } from './format.js';
+import { factTable, finding, foldedSection, message, suggestedCommand } from './findings.js';
+import { ago, count, groupLabel, many, time, toGroup, toTopic, unescaped } from './format.js';
+import { topology } from './topology.js';
 
 /**
  * @typedef {{section: string, warning: boolean, text: string, advice: ?string, command: ?string}} Finding
@@ -40,28 +42,37 @@ const groupTable = (/** @type {Group[]} */ groups) => factTable(groups, {
   Diagnosis: (it) => it.cause.replaceAll('_', ' '),
 });
 
-const findingRow = (/** @type {Finding} */ { section: name, warning, text, advice, command }) => finding(warning ? TITLES[name] : 'Fact',
+const findingRow = (/** @type {Finding} */ { warning, text, advice, command }) => finding(warning ? 'Warning' : 'Fact',
   [message(text), advice && h('p.quiet', {}, message(advice)), command && suggestedCommand(command)], warning);
+
+/** A folded section whose hint counts the items of each kind. Nothing without items. */
+function countedSection(/** @type {string} */ title, /** @type {Record<string, unknown[]>} */ kinds, /** @type {unknown[]} */ ...content) {
+  const counts = Object.entries(kinds).flatMap(([noun, { length }]) => (length ? many(length, noun) : []));
+  return counts.length ? foldedSection(title, h('span.quiet', {}, counts.join(' · ')), ...content) : [];
+}
 
 function sections(/** @type {Explanation} */ { findings, writers, readers, groups, notes }) {
   /** @type {Record<string, HTMLElement[]>} */
   const tables = { writers: clientTable(writers), readers: [...groupTable(groups), ...clientTable(readers)] };
+  /** @type {Record<string, Record<string, unknown[]>>} */
+  const listed = { writers: { client: writers }, readers: { group: groups, client: readers } };
   const subjects = Object.entries(TITLES).map(([name, title]) => {
-    const rows = findings.filter((it) => it.section === name && !it.warning).map(findingRow);
-    return (rows.length > 0 || tables[name]?.length > 0) && section(title, tables[name], h('dl.findings', {}, rows));
+    const own = findings.filter((it) => it.section === name);
+    const [warning, fact] = [own.filter((it) => it.warning), own.filter((it) => !it.warning)];
+    return countedSection(title, { ...listed[name], warning, fact }, tables[name], h('dl.findings', {}, [...warning, ...fact].map(findingRow)));
   });
-  const warnings = findings.filter((it) => it.warning).map(findingRow);
   // This view has no table of partitions.
   const scope = notes.filter((note) => !note.endsWith('partitions are listed.'));
-  return [warnings.length > 0 && section('Warnings', h('dl.findings', {}, warnings)), ...subjects,
-    scope.length > 0 && section('Scope', scope.map((note) => h('p.quiet', {}, message(note))))].filter(Boolean);
+  return [...subjects, countedSection('Scope', { note: scope }, scope.map((note) => h('p.quiet', {}, message(note))))].flat();
 }
 
 /** @param {{main: HTMLElement, parts: string[], signal: AbortSignal}} view */
 export function explain({ main, parts: [, name], signal }) {
-  const [says, summary, status, content] = [notice(), h('p.verdict'), h('span.quiet', { role: 'status' }), h('div')];
+  const [says, answer, status, content] = [notice(), answerSection({ topic: name }), h('span.quiet', { role: 'status' }), h('div')];
   const again = h('button.copy', { type: 'button', onclick: load }, 'Refresh');
-  main.append(heading([shown(name)], toTopic(name), 'Explain'), says, summary, h('div.progress', {}, status, again), content);
+  const title = heading([shown(name)], toTopic(name), 'Explain');
+  title.append(h('div.as-of', {}, status, again));
+  main.append(title, says, answer.element, content);
 
   async function load() {
     if (again.ariaDisabled) return;
@@ -71,9 +82,11 @@ export function explain({ main, parts: [, name], signal }) {
     try {
       /** @type {Explanation} */
       const found = await insist(['topics', name, 'explain'], {}, signal);
-      put(summary, found.summary);
-      summary.classList.toggle('bad', found.findings.some((it) => it.warning));
-      content.replaceChildren(...sections(found));
+      const [short, overview] = await Promise.all([insist(['explain'], { topic: name }, signal), insist(['topics', name], {}, signal)]);
+      const opened = [...content.querySelectorAll('.fold:has([open])')].map((it) => it.ariaLabel);
+      answer.show(short);
+      content.replaceChildren(topology(found, overview, short.findings), ...sections(found));
+      for (const details of content.querySelectorAll('details')) details.open = opened.includes(details.parentElement.ariaLabel);
     } catch (error) {
       if (error instanceof Refusal) says.say(error.message);
       else if (!signal.aborted) throw error;

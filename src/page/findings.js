@@ -6,15 +6,25 @@ import { grid } from './forms.js';
 /** The broker has quoted the command, but does not know the address at which the page reaches it. */
 export const suggestedCommand = (/** @type {string} */ line) => commandLine(line.replace('mini-broker', () => miniBroker([])));
 
-const inlineCommand = (/** @type {string} */ text) => h('code', {}, shown(text.replace(/^mini-broker(?= (topics|groups|queues|schemas|transactions|faults) )/, () => miniBroker([]))));
+export const inlineCommand = (/** @type {string} */ text) => h('code', {}, shown(text.replace(/^mini-broker(?= (explain|topics|groups|queues|schemas|transactions|faults)\b)/, () => miniBroker([]))));
 
 /** A message of the broker, which puts commands between backticks. */
 export const message = (/** @type {string} */ text) => h('span', {}, text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? inlineCommand(part) : shown(part))));
+
+/** A warning of the broker: its first sentence, which unfolds to a line for each further one. Commands stay whole. */
+export function warningBanner(/** @type {string} */ text, /** @type {boolean} */ open) {
+  const [first, ...rest] = text.split(/(?<=\.) (?=[A-Z][^`]*(?:`[^`]*`[^`]*)*$)/).map(message);
+  return rest.length ? h('details', { open }, h('summary.cause', {}, first), rest.map((line) => h('p.fix', {}, line))) : h('div.cause', {}, first);
+}
 
 /** One row of a `dl.findings`. */
 export const finding = (/** @type {string} */ label, /** @type {unknown[]} */ content, isBad = false) => h('div', {}, h(isBad ? 'dt.bad' : 'dt', {}, label), h('dd', {}, content));
 
 export const section = (/** @type {string} */ title, /** @type {unknown[]} */ ...content) => h('section.titled', { 'aria-label': title }, h('h2', {}, title), ...content);
+
+/** A section that shows only its title and a `hint` until it is opened. */
+export const foldedSection = (/** @type {string} */ title, /** @type {HTMLElement} */ hint, /** @type {unknown[]} */ ...content) => h('section.fold', { 'aria-label': title },
+  h('details', {}, h('summary', {}, h('h2', {}, title), hint), ...content));
 
 /** Longer text may break anywhere to leave room for other columns. Numbers and IPv4 addresses stay whole. */
 const UNBROKEN_MAX = 20;

@@ -110,7 +110,7 @@ export function groupForms(/** @type {string} */ group, /** @type {string[]} */ 
       : lineFor('COMMIT', group, ` ${place(name, partition || '0')} ${offsetForm(to)}`)),
     hasPath(group) ? resetAction(group, isQueue) : undefined),
     topics.length > 0 && isText && !isQueue && change('Skip one record', [topic, { label: 'Partition', value: 0, size: 4 }],
-      (name, partition) => command(place(name, partition), '--shift-by=1'), hasPath(group) ? skipAction(group) : undefined),
+      (name, partition) => command(place(name, partition), '--skip'), hasPath(group) ? skipAction(group) : undefined),
     topics.length > 1 && isText && !isQueue && hasPath(group) && deleteOffsetsForm(group, topics),
     change('Delete the group', [], () => (isText ? miniBroker(['groups', 'delete'], [group]) : lineFor('FORGET', group)),
       hasPath(group) ? deleteAction(group, isQueue) : undefined),

@@ -1,9 +1,10 @@
 // Consumer groups: members, who has which partition, and how far behind each is.
 
+import { liveAnswer } from './answer.js';
 import { get, getGroup, poll } from './api.js';
 import { DETAIL, lagChart } from './chart.js';
 import { commandLine, facts, h, miniBroker, notice, put, renew, search, shown } from './dom.js';
-import { factTable, finding, message, section, suggestedCommand } from './findings.js';
+import { factTable, finding, foldedSection, message, section, suggestedCommand } from './findings.js';
 import { ago, count, groupLabel, many, named, ranges, span, toGroup, toTopic } from './format.js';
 import { groupForms } from './group_forms.js';
 import { barred, charted, flagged, keyed, table } from './list.js';
@@ -72,14 +73,16 @@ function nextStep({ advice, command, topic, partition, offset, transaction }) {
 
 /** The reasons for the conclusion. Its parts change separately, so that a command can be selected while the figures move. */
 function diagnosisSection() {
+  const conclusion = h('span.quiet');
   const parts = [h('dl.findings'), h('dl.findings'), h('dl.findings')];
   const rows = (label, lines, isBad) => (lines.length ? [finding(label, lines.map((line) => h('div', {}, message(line))), isBad)] : []);
-  function show({ evidence, advice, command, topic, partition, offset, transaction, facts: { refusals, notes } }) {
+  function show({ summary, evidence, advice, command, topic, partition, offset, transaction, facts: { refusals, notes } }) {
+    put(conclusion, summary);
     renew(parts[0], evidence, () => rows('Evidence', evidence));
     renew(parts[1], { advice, command, topic, partition, offset, transaction }, nextStep);
     renew(parts[2], [refusals, notes], () => [...rows('Refused', refusals, true), ...rows('Notes', notes)]);
   }
-  return { element: section('Diagnosis', parts), show };
+  return { element: foldedSection('Diagnosis', conclusion, parts), show };
 }
 
 const topicSection = (topics) => factTable(topics, {
@@ -103,7 +106,7 @@ function withFacts(/** @type {object[]} */ rows, /** @type {object[]} */ known, 
 
 export function group({ main, parts: [, name = ''], signal }) {
   const says = notice();
-  const [verdict, chart, figures, diagnosis] = [h('p.verdict'), lagChart(), facts(), diagnosisSection()];
+  const [answer, chart, figures, diagnosis] = [liveAnswer({ group: name }, signal), lagChart(), facts(), diagnosisSection()];
   const members = table(signal, 'Members', 'member', {
     Member: ({ member }) => member,
     State: flagged(({ removed_in_ms: ms }) => ms != null, ({ state = '', removed_in_ms: ms }) => (ms == null ? state : `${state}, removed in ${span(ms)}`)),
@@ -132,7 +135,7 @@ export function group({ main, parts: [, name = ''], signal }) {
   }, toOldest);
   const [queue, changes, subscribed, departures] = [h('div'), h('div.actions'), h('div'), h('div')];
   const [memberSection, partitionSection] = [section('Members', members.element), section('Partitions', places.element, jobs.element)];
-  const content = h('div', { hidden: true }, verdict, chart.element, figures, diagnosis.element, changes,
+  const content = h('div', { hidden: true }, answer.element, chart.element, figures, diagnosis.element, changes,
     memberSection, departures, subscribed, partitionSection, queue);
   main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, content);
 
@@ -141,11 +144,10 @@ export function group({ main, parts: [, name = ''], signal }) {
     const lag = now.partitions.reduce((sum, each) => sum + each.lag, 0);
     const late = now.partitions.reduce((most, each) => Math.max(most, each.lag_ms ?? 0), 0);
     const isQueue = now.type === 'share';
-    const { facts: seen, summary, problem, held, time_to_go_ms: timeLeft } = now.diagnosis;
+    const { facts: seen, cause, problem, held, time_to_go_ms: timeLeft } = now.diagnosis;
     topics = [...new Set(now.partitions.map((each) => each.topic))];
     content.hidden = false;
-    put(verdict, summary);
-    verdict.classList.toggle('bad', problem);
+    answer.track([problem && cause, now.members.length, !now.members.length && cause]);
     // The lag of hidden topics cannot be taken out of the history.
     chart.element.hidden = !now.history && Boolean(now.filtered);
     chart.draw(now.history, lag);

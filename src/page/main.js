@@ -7,7 +7,7 @@ import { DETAIL } from './chart.js';
 import { copy } from './copy.js';
 import { endpoint, h, put, renew } from './dom.js';
 import { explain } from './explain.js';
-import { message } from './findings.js';
+import { warningBanner } from './findings.js';
 import { decode } from './format.js';
 import { group, groups } from './groups.js';
 import { partition } from './partition.js';
@@ -56,6 +56,8 @@ function route() {
   shown.end.abort();
   shown = { path, end: new AbortController(), update: null };
   main.replaceChildren(warnings, filtered);
+  // Some warnings last a day, so only the front page unfolds them.
+  for (const each of warnings.querySelectorAll('details')) each.open = parts.length === 0;
   for (const each of document.querySelectorAll('.top nav a')) {
     const isHere = each.hash === `#/${{ topic: '', copy: '', group: 'groups' }[parts[0]] ?? parts[0] ?? ''}`;
     if (isHere) each.setAttribute('aria-current', 'page');
@@ -128,7 +130,8 @@ poll(new AbortController().signal, 2000, null, async () => {
   filtered.hidden = !broker.info.filtered;
   const messages = (broker.info.warnings ?? []).map((warning) => `Warning: ${warning.message}.`);
   if (broker.info.problem) messages.unshift(`Writes are refused: ${broker.info.problem}.`);
-  renew(warnings, messages, (all) => all.map((text) => h('p', {}, message(text))));
+  const isOpen = shown.path === '[]' || Boolean(warnings.querySelector('[open]'));
+  renew(warnings, messages, (all) => all.map((text) => warningBanner(text, isOpen)));
   document.documentElement.classList.toggle('can-write', broker.info.writes);
   document.documentElement.classList.toggle('can-write-schemas', broker.info.writes || broker.info.schema_writes);
   broker.dispatchEvent(new Event('news'));

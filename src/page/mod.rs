@@ -32,10 +32,11 @@ static FILES: &[File] = &[
     file!("index.html", HTML),
     file!("style.css", CSS),
     file!("records.css", CSS),
+    file!("explain.css", CSS),
     file!("icon.svg", SVG),
     file!("admin.js", SCRIPT),
+    file!("answer.js", SCRIPT),
     file!("api.js", SCRIPT),
-    file!("attention.js", SCRIPT),
     file!("avro_times.js", SCRIPT),
     file!("broker.js", SCRIPT),
     file!("chart.js", SCRIPT),
@@ -72,6 +73,7 @@ static FILES: &[File] = &[
     file!("topic.js", SCRIPT),
     file!("topic_forms.js", SCRIPT),
     file!("topics.js", SCRIPT),
+    file!("topology.js", SCRIPT),
     file!("transactions.js", SCRIPT),
 ];
 

@@ -1,9 +1,10 @@
 // One topic: its partitions, groups, settings, and the forms that change it.
 
+import { liveAnswer } from './answer.js';
 import { get, getGroup, poll } from './api.js';
 import { DETAIL, trafficChart } from './chart.js';
 import { ownSubjects } from './decode.js';
-import { facts, h, heading, notice, renew, shown } from './dom.js';
+import { facts, h, heading, notice, put, renew, shown } from './dom.js';
 import { message, section } from './findings.js';
 import { count, groupLabel, named, rate, size, span, toGroup, toSubject, toTopic } from './format.js';
 import { behind } from './groups.js';
@@ -13,9 +14,13 @@ import { foldedSettings } from './settings.js';
 import { topicForms } from './topic_forms.js';
 import { lastWrite } from './topics.js';
 
+/** A longer list of groups would push the settings out of reach. */
+const FIRST_GROUPS = 5;
+
 export function topic({ main, broker, parts: [, name], signal }) {
   const here = toTopic(name);
   const says = notice();
+  const answer = liveAnswer({ topic: name }, signal);
   const figures = facts();
   const lifetime = h('div');
   const traffic = trafficChart();
@@ -37,14 +42,27 @@ export function topic({ main, broker, parts: [, name], signal }) {
     Members: keyed(({ members }) => members, count),
   }, ({ group }) => toGroup(group));
   let late = new Map();
+  let readers = [];
+  let showsAll = false;
+  const toggle = h('button.copy.show-all', { type: 'button', onclick() { showsAll = !showsAll; showGroups(); } });
   const none = h('p.quiet', {}, 'No consumer group reads this topic.');
   const configs = h('div.scroll');
   const changes = h('div');
-  // Hidden until the topic is known to exist. The lists can be long, so they come last.
-  const content = h('div', { hidden: true }, figures, traffic.element,
+  // Hidden until the topic is known to exist. The list of partitions can be long, so it comes last.
+  const content = h('div', { hidden: true }, answer.element, figures, traffic.element, section('Consumer groups', groups.element, none, toggle),
     h('div.halves', {}, h('section', {}, h('h2', {}, 'Settings'), configs, lifetime), h('section', {}, h('h2', {}, 'Actions'), produceForm(name, signal), changes)),
-    section('Consumer groups', groups.element, none), section('Partitions', parts.element));
+    section('Partitions', parts.element));
   main.append(heading([shown(name)], here, 'Overview'), says, content);
+
+  function showGroups() {
+    groups.element.hidden = !readers.length;
+    none.hidden = readers.length > 0;
+    toggle.hidden = readers.length <= FIRST_GROUPS;
+    put(toggle, showsAll ? 'Show fewer groups' : `Show all ${count(readers.length)} groups`);
+    const listed = showsAll || toggle.hidden ? readers
+      : readers.toSorted((a, b) => Math.sign(b.members) - Math.sign(a.members) || b.lag - a.lag).slice(0, FIRST_GROUPS);
+    groups.show(listed.map((each) => ({ ...each, late: late.get(each.group) })));
+  }
 
   async function showSchemas() {
     // The view does not depend on the registry.
@@ -65,13 +83,11 @@ export function topic({ main, broker, parts: [, name], signal }) {
     previous = { at: performance.now(), partitions: now.partitions };
     renew(configs, now.configs, foldedSettings);
     renew(changes, [now.configs.map((each) => each.name), now.partitions.length], ([names, length]) => topicForms(name, names, length));
-    const readers = named(now.groups);
-    groups.element.hidden = !readers.length;
-    none.hidden = readers.length > 0;
-    const show = () => groups.show(readers.map((each) => ({ ...each, late: late.get(each.group) })));
-    show();
+    readers = named(now.groups);
+    answer.track([now.configs, now.partitions.length, now.last_write_ms === null, readers.length]);
+    showGroups();
     late = await lateness(groups.inSight());
-    show();
+    showGroups();
   });
 
   /** For each of these groups that has a lag, the age of its oldest record of this topic that is not committed. */

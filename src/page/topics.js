@@ -1,7 +1,7 @@
 // All topics, and the broker as a whole.
 
+import { liveAnswer } from './answer.js';
 import { get, poll } from './api.js';
-import { attention } from './attention.js';
 import { DETAIL, currentRates, rateLines, trafficBand } from './chart.js';
 import { commandLine, h, miniBroker, netcat, notice, put, search } from './dom.js';
 import { ago, compact, count, isInternal, many, rate, size, span, toTopic } from './format.js';
@@ -48,8 +48,8 @@ function overview(broker, signal) {
     const { info } = broker;
     figures.draw(info.history);
     put(details, [info.stats && `${size(info.stats.disk_free_bytes)} free on disk`, `fsync ${info.fsync}`, info.stats && many(info.stats.connections, 'connection'),
-      info.stats?.last_backup_ms && `backed up ${span(Math.max(0, Date.now() - info.stats.last_backup_ms))} ago`,
-      info.stats?.last_check_ms && `checked for damage ${span(Math.max(0, Date.now() - info.stats.last_check_ms))} ago`,
+      info.stats?.last_backup_ms && `backed up ${span(Math.max(0, info.now - info.stats.last_backup_ms))} ago`,
+      info.stats?.last_check_ms && `checked for damage ${span(Math.max(0, info.now - info.stats.last_check_ms))} ago`,
       `mini-broker ${info.version}, up for ${span(info.uptime_ms)}`].filter(Boolean).join(' · '));
   }
   broker.addEventListener('news', update, { signal });
@@ -66,13 +66,13 @@ export function topics({ main, broker, warnings, query, signal }) {
   const total = h('p.quiet', { role: 'status' });
   const internal = h('input', { type: 'checkbox', checked: 'internal' in query, onchange: () => { location.hash = internal.checked ? '#/?internal' : '#/'; } });
   const toggle = h('label.quiet', {}, internal, ' Show internal topics');
-  const problems = attention({ broker, warnings, signal });
+  const findings = liveAnswer({}, signal, warnings);
   const all = topicTable(broker, signal);
   const full = h('div', { hidden: true }, ...overview(broker, signal));
   const tools = h('div.bar-of-tools', { hidden: true }, find, total, toggle);
   const empty = h('div', { hidden: true }, greeting());
   all.element.hidden = true;
-  main.append(h('h1.skip', {}, 'Topics'), says, full, problems.element, empty, h('div.with-form', {}, tools, createForm()), all.element);
+  main.append(h('h1.skip', {}, 'Topics'), says, full, findings.element, empty, h('div.with-form', {}, tools, createForm()), all.element);
 
   function show() {
     const text = find.value.toLowerCase();
@@ -100,7 +100,7 @@ export function topics({ main, broker, warnings, query, signal }) {
         round += 1;
       }
     } while (round === 0);
-    problems.showTopics([...known.values()]);
+    findings.track([known.size > 0, warnings.children.length]);
     show();
   });
   return (next) => {

@@ -80,6 +80,13 @@ export async function fill(title, values = {}) {
   return form;
 }
 
+/** Opens a folded section, and returns it. */
+export async function unfold(name) {
+  const section = page.getByRole('region', { name });
+  await section.locator('summary').click();
+  return section;
+}
+
 export const submit = async (title, values) => (await fill(title, values)).locator('button.writes').click();
 
 /** Checks what the dialog says, and presses one of its buttons. */

@@ -14,17 +14,17 @@ const contents = (topic) => run(`consume ${topic} --json`).trim().split('\n').ma
 test('the front page hides internal topics, and names refusals and groups with a problem', async () => {
   await broker.say('CREATE orders max.message.bytes=100', 'COMMIT billing orders 0');
   await open();
-  await page.getByText('Nothing needs attention').waitFor();
+  await page.getByText('Nothing unusual').waitFor();
   await page.getByText('1 topic', { exact: true }).waitFor();
   await follow(page.getByLabel('Show internal topics'));
   await page.getByRole('table').getByRole('link', { name: '__consumer_offsets' }).waitFor();
   await broker.say(...numbered('orders', 0, 3), 'TRIM orders 2');
-  await assert.rejects(broker.say(`PUT orders ${'x'.repeat(200)}`));
+  await assert.rejects(broker.say(...Array(3).fill(`PUT orders ${'x'.repeat(200)}`)));
   await page.reload();
-  const attention = page.getByRole('region', { name: 'Needs attention' });
-  await attention.locator('li', { hasText: /Refused.*max\.message\.bytes/ }).waitFor();
-  await attention.locator('li', { hasText: 'deleted' }).getByRole('link', { name: 'billing' }).waitFor();
-  await open('#/clients');
+  const attention = page.getByRole('region', { name: 'Findings' });
+  await attention.locator('li', { hasText: 'max.message.bytes' }).waitFor();
+  await attention.locator('li', { hasText: /billing.*deleted/ }).getByRole('link', { name: 'Open the group' }).waitFor();
+  await follow(attention.getByRole('link', { name: 'All refusals' }));
   await page.locator('li', { hasText: /Refused.*max\.message\.bytes/ }).waitFor();
 });
 

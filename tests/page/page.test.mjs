@@ -10,7 +10,7 @@ import { test } from 'node:test';
 
 import {
   EVIL, allowWrites, broker, column, complaints, decide, fill, follow, forgiveOutage, forgiveRefusals, forgiven, hide,
-  isLongPoll, navigate, numbered, open, page, registerOrders, reported, submit,
+  isLongPoll, navigate, numbered, open, page, registerOrders, reported, submit, unfold,
 } from './harness.mjs';
 import { eventually } from './timing.mjs';
 
@@ -152,7 +152,7 @@ test('a group says why it is behind, and what to do', async () => {
   await broker.say('PUT orders x', 'COMMIT billing orders 0');
   await open('#/groups');
   await follow(page.locator('.row', { hasText: 'no members' }).getByRole('link', { name: 'billing' }));
-  const diagnosis = page.getByRole('region', { name: 'Diagnosis' });
+  const diagnosis = await unfold('Diagnosis');
   await diagnosis.getByText('orders/0: 1 record waits').waitFor();
   await diagnosis.getByText('Start a consumer').waitFor();
   assert.equal(await diagnosis.locator('.command').count(), 0);
@@ -194,7 +194,7 @@ test('without the flag, forms offer only commands, and those do what the form sa
   await page.getByText('--http-writes').first().waitFor();
   assert.equal(await page.getByRole('button', { name: 'Produce' }).count(), 0);
   await open("#/group/-it's");
-  assert.equal(await run('Skip one record'), 'orders\t0\t0\t1\n');
+  assert.equal(await run('Skip one record'), 'orders\t0\t0\t1\t0\n');
   assert.equal(await run('Reset offsets', { 'Reset to': 'latest' }), 'orders\t0\t1\t3\n');
   assert.equal(await run('Reset offsets', { 'Reset to': '2001-02-03 04:05' }), 'orders\t0\t3\t0\n');
   assert.equal(await run('Reset offsets', { 'Reset to': '-2' }), 'orders\t0\t0\t3\norders\t0\t3\t1\n');
@@ -344,6 +344,7 @@ test('values take the width of the window until a record is opened', async () =>
 test('a topic tells of each of its groups how late it is', async () => {
   await broker.say('PUT orders x', ...Array.from({ length: 60 }, (_, i) => `COMMIT group-${10 + i} orders 0`));
   await open('#/topic/orders');
+  await page.getByRole('button', { name: 'Show all' }).click();
   await page.getByRole('link', { name: 'group-10' }).press('End');
   await page.locator('.row', { hasText: 'group-69' }).getByText(/^[\d.]+ (ms|s|min)$/).waitFor();
 });

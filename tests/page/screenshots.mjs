@@ -1,5 +1,6 @@
 // Writes the screenshots in docs/images: tests/page/run --screenshots [PROGRAM]
 
+import { connect } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -25,7 +26,7 @@ test('screenshots', async () => {
   await page.getByRole('article').waitFor();
   // The drawing stands still while it animates the lookup.
   await page.locator('.drawing').getByText('recovery point 5,714').waitFor();
-  await save('lookup', 900);
+  await save('lookup', 1000);
 
   await open(`#/topic/orders/records?${new URLSearchParams({ filter: 'payment.status = FAILED and amount > 100', columns: 'city,amount' })}`);
   await page.locator('.rows .entry button').first().click();
@@ -40,18 +41,28 @@ test('screenshots', async () => {
   const consumer = sleep(TRAFFIC_SECONDS * 550).then(() => recommend(broker));
   let isTrading = true;
   const traffic = (async () => {
-    for (let i = 0; isTrading; i += 1) await Promise.all([trade(broker, i), sleep(500)]);
+    const socket = connect(broker.port, '127.0.0.1').resume();
+    for (let i = 0; isTrading; i += 1) {
+      trade(socket, i);
+      await sleep(500);
+    }
+    socket.destroy();
   })();
   await sleep(TRAFFIC_SECONDS * 1000);
 
   await open('#/group/recommendations');
   await page.getByRole('table', { name: 'Members' }).waitFor();
+  await page.locator('.short-answer > :is(.good, .bad)').waitFor();
   await save('group', 800);
+
+  await open('#/topic/page-views/explain');
+  await page.getByRole('figure').waitFor();
+  await save('explain', 760);
 
   await open();
   await page.getByRole('link', { name: 'payments' }).waitFor();
-  await page.getByRole('link', { name: 'Details' }).waitFor();
-  await save('topics', 560);
+  await page.locator('.problem').first().waitFor();
+  await save('topics', 680);
   isTrading = false;
   await traffic;
   (await consumer).destroy();

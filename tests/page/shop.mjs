@@ -39,7 +39,7 @@ export async function fillShop(broker) {
   await produce('customers', 700, (i) => ({ city: pick(CITIES, i) }));
   await produce('page-views', 16000, (i) => ({ path: `/products/${i % 97}` }));
   await broker.say(...times(3, (i) => `COMMIT billing orders/${i} latest`), 'COMMIT analytics page-views 0', 'TRIM page-views 1200');
-  await broker.produce('invoices', 'anna', 'x'.repeat(90000)).catch(() => {});
+  for (let tries = 0; tries < 3; tries += 1) await broker.produce('invoices', 'anna', 'x'.repeat(90000)).catch(() => {});
 }
 
 /** Starts a consumer that is about twice as fast as `trade`. */
@@ -54,5 +54,5 @@ export function recommend(broker) {
 }
 
 /** A moment of traffic. */
-export const trade = (broker, i) => broker.say(...times(25 + Math.round(8 * Math.sin(i / 17)) + i * 7 % 20, (n) => `PUT page-views {"path":"/products/${n}"}`), 'READ page-views -25',
-  ...times(1 + i % 5, (n) => `PUT orders:${pick(CUSTOMERS, n)} ${JSON.stringify(order(20000 + 5 * i + n))}`), ...times(3, (n) => `COMMIT billing orders/${n} latest`));
+export const trade = (socket, i) => socket.write([...times(25 + Math.round(8 * Math.sin(i / 17)) + i * 7 % 20, (n) => `PUT page-views {"path":"/products/${n}"}`), 'READ page-views -25',
+  ...times(1 + i % 5, (n) => `PUT orders:${pick(CUSTOMERS, n)} ${JSON.stringify(order(20000 + 5 * i + n))}`), ...times(3, (n) => `COMMIT billing orders/${n} latest`), ''].join('\n'));

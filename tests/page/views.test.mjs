@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 
-import { EVIL, allowWrites, broker, column, decide, follow, numbered, open, page, submit } from './harness.mjs';
+import { EVIL, allowWrites, broker, column, decide, follow, numbered, open, page, submit, unfold } from './harness.mjs';
 import { eventually } from './timing.mjs';
 
 test('a group shows the lag and the rebalance from before the page was opened', async () => {
@@ -44,8 +44,8 @@ test('a topic names a key that lies in two partitions', async () => {
   for (const partition of [0, 1]) await broker.produce(`orders/${partition}`, EVIL, 'x');
   await open('#/topic/orders');
   await follow(page.getByRole('link', { name: 'Explain', exact: true }));
-  await page.getByRole('region', { name: 'Warnings' }).getByText('<img src=x').first().waitFor();
-  await page.getByRole('region', { name: 'Writers' }).getByRole('cell', { name: '127.0.0.1' }).waitFor();
+  await page.getByRole('region', { name: 'Findings' }).getByText('<img src=x').first().waitFor();
+  await (await unfold('Writers')).getByRole('cell', { name: '127.0.0.1' }).waitFor();
 });
 
 test('a topic with long names fits the window, and links to its group', async () => {
@@ -56,7 +56,8 @@ test('a topic with long names fits the window, and links to its group', async ()
   for (const view of ['', '/explain']) {
     await open(`#/topic/${topic}${view}`);
     await page.getByRole('region', { name: 'Lifetime' }).waitFor();
-    const overflowing = await page.locator('main p, .fact-table').evaluateAll((all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.textContent));
+    if (view) await unfold('Readers');
+    const overflowing = await page.locator('main p, .box, .fact-table').evaluateAll((all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.textContent));
     assert.deepEqual(overflowing, []);
   }
   assert.equal(await page.getByText(/Only (the )?100/).count(), 0);
@@ -72,6 +73,7 @@ test('a fault rule is a warning, and its refusals have its number', async () => 
   await connect(broker.port, '127.0.0.1').end('00000014000c000000000001ffff0001670000000100016d', 'hex').toArray();
   await open();
   await page.locator('#warnings').getByText('REBALANCE_IN_PROGRESS').waitFor();
+  await open('#/clients');
   await page.locator('.problems').getByText('fault=1').waitFor();
 });
 
@@ -102,4 +104,56 @@ test('the options of a search are folded away unless one narrows it', async () =
   assert.ok(await partition.isHidden());
   await open('#/topic/orders/records?partition=0');
   await partition.waitFor();
+});
+
+test('the front page, a topic and its group show the first finding of explain', async () => {
+  await broker.say(...numbered('orders', 0, 3), 'COMMIT billing orders 0', 'TRIM orders 2');
+  const { findings } = await (await fetch(`http://127.0.0.1:${broker.port}/api/explain?group=billing`)).json();
+  const urls = [];
+  page.on('request', (request) => urls.push(request.url()));
+  for (const hash of ['#/', '#/topic/orders', '#/topic/orders/explain', '#/group/billing']) {
+    await open(hash);
+    assert.equal(await page.locator('.problem .cause').first().textContent(), findings[0].text);
+  }
+  assert.deepEqual(urls.filter((url) => /api\/(groups|topics|broker)\?(?!.*groups=estimate)/.test(url)), [], 'these visit every group');
+});
+
+test('a topic with many groups shows the largest lags first, and folds the rest away', async () => {
+  await broker.say(...numbered('orders', 0, 9), ...Array.from({ length: 9 }, (_, lag) => `COMMIT job-${lag} orders ${9 - lag}`));
+  await open('#/topic/orders/explain');
+  const readers = page.getByRole('list', { name: 'Readers' });
+  await readers.getByText('5 more readers').waitFor();
+  assert.match(await readers.textContent(), /^job-8lag 8/);
+  await page.getByRole('list', { name: 'Writers' }).getByText('127.0.0.1').waitFor();
+  assert.equal(await page.getByRole('table').count(), 0);
+  await open('#/topic/orders');
+  await page.getByRole('button', { name: 'Show all 9 groups' }).click();
+  const [group, settings] = [page.getByRole('link', { name: 'job-0', exact: true }), page.getByRole('heading', { name: 'Settings' })];
+  assert.ok((await group.boundingBox()).y < (await settings.boundingBox()).y);
+});
+
+test('a phone shows every tab, the end of a key, and the actions above a stack trace', async () => {
+  const trace = `java.lang.IllegalStateException: ${EVIL}${'\n\tat Worker.run(Worker.java:7)'.repeat(60)}`;
+  await broker.produce('dead', `${'customer-'.repeat(9)}00004711`, 'x', [['kafka_dlt-original-topic', 'orders'], ['trace', trace]]);
+  await page.setViewportSize({ width: 320, height: 640 });
+  await open('#/topic/dead/records');
+  for (const target of [...await page.locator('nav a').all(), page.getByText('00004711')]) {
+    const { x, width } = await target.boundingBox();
+    assert.ok(x + width <= 320, `${target} is cut off`);
+  }
+  await page.locator('.rows .entry').click();
+  assert.equal(await page.locator('.headers dd').last().innerText(), trace);
+  await page.getByText('Click a field').scrollIntoViewIfNeeded();
+  const [pane, action] = [page.getByRole('complementary'), page.getByRole('link', { name: 'Send back' })];
+  assert.ok(Math.abs((await action.boundingBox()).y - (await pane.boundingBox()).y) < 20);
+});
+
+test('the front page names the restored moment and the last check for damage', async () => {
+  await broker.say('PUT orders x');
+  await broker.kill();
+  broker.bash('mini-broker backup data copy; rm -r data; mini-broker restore copy data');
+  await broker.run('127.0.0.1:0', ['--config', 'log.verify.initial.delay.ms=0', '--config', 'log.retention.check.interval.ms=100']);
+  await open();
+  await page.locator('summary', { hasText: /restored from the backup of \d{4}-/ }).waitFor();
+  await page.getByText(/checked for damage .* ago/).waitFor();
 });

@@ -1,0 +1,87 @@
+// The short answer of `mini-broker explain`, for the broker, a topic or a group.
+
+import { getAnswer, poll } from './api.js';
+import { h, notice, put, renew } from './dom.js';
+import { inlineCommand, message, suggestedCommand } from './findings.js';
+import { many, named, toGroup, toTopic } from './format.js';
+
+/**
+ * @typedef {{cause: string, severity: string, group: ?string, topic: ?string, text: string, evidence: ?string, advice: ?string, command: ?string}} Finding
+ * @typedef {{summary: string, findings: Finding[], notes: Finding[], omitted: ?string}} Answer
+ * @typedef {{topic?: string, group?: string}} Subject
+ */
+
+/** Further findings are folded away. */
+const UNFOLDED = 2;
+/** The broker reads a sample of records for each answer. */
+const REFRESH_MS = 15000;
+const REFRESH_MIN_MS = 2000;
+
+/** Leads to the details of a finding, unless this view has them. */
+function detailLink(/** @type {Finding} */ finding, /** @type {Subject} */ subject) {
+  const [{ cause, group, topic }] = 'group_base64' in finding ? named([finding]) : [finding];
+  // The topic or group of a refusal may not exist.
+  if (cause === 'refused') return ['#/clients', 'All refusals'];
+  if (group != null && group !== subject.group) return [toGroup(group), 'Open the group'];
+  if (topic != null && topic !== subject.topic) return [`${toTopic(topic)}/explain`, 'Explain the topic'];
+  return null;
+}
+
+/** Each part changes separately, so that a selected command survives new figures in the evidence. */
+function showFindings(/** @type {HTMLElement} */ list, /** @type {Finding[]} */ findings, /** @type {Subject} */ subject) {
+  renew(list, findings.length, () => findings.map(() => h('li', {}, h('p.cause'), h('p.quiet'), h('p.fix'), h('div'), h('div.detail-link'))));
+  for (const [i, finding] of findings.entries()) {
+    const [cause, evidence, advice, command, link] = list.children[i].children;
+    list.children[i].classList.toggle('problem', finding.severity === 'problem');
+    renew(cause, finding.text, message);
+    renew(evidence, finding.evidence, (text) => (text ? message(text) : []));
+    renew(advice, finding.advice, (text) => (text ? message(text) : []));
+    renew(command, finding.command, (line) => (line ? suggestedCommand(line) : []));
+    renew(link, detailLink(finding, subject), (to) => (to ? h('a.quiet', { href: to[0] }, to[1]) : []));
+  }
+}
+
+const noteLine = (/** @type {(?string)[]} */ [text, advice, command]) => h('p.quiet', {}, message(`Note: ${text} ${advice ?? ''} `), command && inlineCommand(command));
+
+/** `extra` elements stand between the summary and the findings. */
+export function answerSection(/** @type {Subject} */ subject, /** @type {HTMLElement[]} */ ...extra) {
+  const [summary, first, rest, label, notes, omitted] = [h('p.quiet'), h('ol'), h('ol'), h('summary'), h('div'), h('p.quiet')];
+  const more = h('details.more', { hidden: true }, label, rest);
+  function show(/** @type {Answer} */ answer) {
+    // Every view already shows the broker's warnings, and refreshes them more often.
+    const findings = answer.findings.filter(({ cause }) => cause !== 'broker_warning' && cause !== 'unhealthy');
+    put(summary, answer.summary);
+    summary.className = answer.findings.some(({ severity }) => severity === 'problem') ? 'bad' : 'good';
+    showFindings(first, findings.slice(0, UNFOLDED), subject);
+    showFindings(rest, findings.slice(UNFOLDED), subject);
+    more.hidden = findings.length <= UNFOLDED;
+    put(label, many(rest.children.length, 'more finding'));
+    renew(notes, answer.notes.map((it) => [it.text, it.advice, it.command]), (all) => all.map(noteLine));
+    renew(omitted, answer.omitted, (text) => (text ? message(text) : []));
+  }
+  return { element: h('section.short-answer', { 'aria-label': 'Findings' }, summary, extra, first, more, notes, omitted), summary, show };
+}
+
+/**
+ * An answer that refreshes itself. The view calls `track(state)` after each of its own polls: the first call loads the answer, and a changed
+ * state refreshes it early.
+ */
+export function liveAnswer(/** @type {Subject} */ subject, /** @type {AbortSignal} */ signal, /** @type {HTMLElement[]} */ ...extra) {
+  const says = notice();
+  const { element, summary, show } = answerSection(subject, says, ...extra);
+  put(summary, 'Looking for anything unusual…');
+  let current = '';
+  let loaded = { state: '', at: 0 };
+  async function refresh() {
+    if (current === loaded.state && performance.now() - loaded.at < REFRESH_MS) return;
+    const state = current;
+    show(await getAnswer(subject, signal));
+    loaded = { state, at: performance.now() };
+  }
+  function track(/** @type {unknown} */ state) {
+    const isFirst = !current;
+    current = JSON.stringify(state);
+    if (isFirst) poll(signal, REFRESH_MIN_MS, says, refresh);
+  }
+  return { element, track };
+}
