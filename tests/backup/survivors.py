@@ -146,6 +146,7 @@ def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], 
                 lost += len(set(orders) - set(application.records(lines, "orders").values()))
             warnings = dict(lines.rows("WARNINGS"))
             assert "the backup of 2" in warnings["restored"] and f"{libraries[0]}-audit" in warnings["restored_clients"], warnings
+            assert "after the recent restore" in str(lines.rows("REFUSALS"))
             yield f"round {number}: all applications continue after the loss of {lost} orders"
         yield warnings["restored_clients"]
         for application in applications:

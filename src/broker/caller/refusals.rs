@@ -43,7 +43,9 @@ impl<F: Fs> Caller<'_, F> {
             }
             _ => {
                 work::charge(work::CALL * 4);
-                explain(self).map(|text| one_line(&text, TEXT_BYTES_MAX))
+                let [reason, fix] = explain(self);
+                let fix = format!("{}{fix}", self.rollback_advice(&subject, kind));
+                [reason, fix].map(|text| one_line(&text, TEXT_BYTES_MAX))
             }
         };
         let peer = self.identity().peer().to_owned();

@@ -149,6 +149,22 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
+    /// Precedes the usual advice for the errors that a rollback causes.
+    pub(super) fn rollback_advice(&self, subject: &Subject, kind: RefusalKind) -> &'static str {
+        const ERRORS: [&str; 3] = [
+            "UNKNOWN_MEMBER_ID",
+            "OFFSET_OUT_OF_RANGE",
+            "INVALID_PRODUCER_ID_MAPPING",
+        ];
+        if self.general().store.is_rejoining(None)
+            && ERRORS.contains(&subject.error.as_str())
+            && kind != RefusalKind::Injected
+        {
+            return "this is expected after the recent restore or power cut. If it continues: ";
+        }
+        ""
+    }
+
     pub(super) fn note_if_fenced(&mut self, subject: &Subject, kind: RefusalKind) {
         if let Some(id) = &subject.transactional_id
             && subject.error == "INVALID_PRODUCER_ID_MAPPING"
