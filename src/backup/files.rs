@@ -18,6 +18,7 @@ use crate::storage::data_dir::last_backup::{Kind, STARTED_EMPTY};
 use crate::storage::data_dir::restore::is_backup_state;
 use crate::storage::data_dir::scrub::SCRUB;
 use crate::storage::names::segment_file;
+use crate::storage::names::{FileKind, file_kind};
 
 /// The names in a directory, with their inodes.
 pub(super) type Listing = BTreeMap<OsString, u64>;
@@ -220,4 +221,26 @@ pub(super) fn sync_tree(path: &Path) -> io::Result<()> {
     File::open(path)
         .and_then(|file| file.sync_all())
         .map_err(at(path))
+}
+
+pub(super) fn kind(path: impl AsRef<Path>) -> FileKind {
+    file_kind(
+        &path
+            .as_ref()
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy(),
+    )
+}
+
+/// The base offset, if this is a segment's log.
+pub(super) fn log_base(path: impl AsRef<Path>) -> Option<i64> {
+    match kind(path) {
+        FileKind::Log(base) => Some(base),
+        _ => None,
+    }
+}
+
+pub(super) fn is_index(path: impl AsRef<Path>) -> bool {
+    matches!(kind(path), FileKind::Index(_) | FileKind::TimeIndex(_))
 }

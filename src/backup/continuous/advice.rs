@@ -2,17 +2,15 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
-use std::path::Path;
 
 use super::blocks::{self, Block, Sha256, if_usable};
-use super::capture::kind;
 use super::catalog::{Catalog, DatedCopy};
 use super::extent::{Extent, Source, read_list};
 use super::manifest::Manifest;
 use super::point::exact_time;
 use super::snapshot::{Limit, Snapshot};
+use crate::backup::files::{is_index, log_base};
 use crate::backup::objects::ObjectStore;
-use crate::storage::names::FileKind;
 
 pub(super) struct Advisor<'a> {
     store: &'a dyn ObjectStore,
@@ -199,8 +197,5 @@ fn advice(copy: &DatedCopy, time_ms: i64) -> String {
 }
 
 pub(super) fn is_repairable(file: &str) -> bool {
-    matches!(
-        kind(Path::new(file)),
-        FileKind::Log(_) | FileKind::Index(_) | FileKind::TimeIndex(_)
-    )
+    log_base(file).is_some() || is_index(file)
 }

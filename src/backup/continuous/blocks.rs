@@ -74,12 +74,10 @@ pub(super) struct Block {
 impl Block {
     pub(super) fn read(self, store: &dyn ObjectStore) -> io::Result<Vec<u8>> {
         let key = self.hash.block_key();
-        let object = store
-            .get(&key)?
-            .ok_or_else(|| unusable(&key, "is missing"))?;
+        let object = get(store, &key)?;
         match zstd::bulk::decompress(&object, to_usize(self.bytes.min(BLOCK_BYTES))) {
             Ok(content) if Self::of(&content) == self => Ok(content),
-            _ => Err(unusable(&key, "is damaged")),
+            _ => Err(damaged(&key)),
         }
     }
 
@@ -98,6 +96,14 @@ pub(super) fn to_usize(number: u64) -> usize {
 /// The error for an object that is missing or damaged, in a store that works.
 pub(super) fn unusable(key: &str, reason: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("the object {key} {reason}"))
+}
+
+pub(super) fn damaged(key: &str) -> io::Error {
+    unusable(key, "is damaged")
+}
+
+pub(super) fn get(store: &dyn ObjectStore, key: &str) -> io::Result<Vec<u8>> {
+    store.get(key)?.ok_or_else(|| unusable(key, "is missing"))
 }
 
 pub(super) fn is_unusable(error: &io::Error) -> bool {

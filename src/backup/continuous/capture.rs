@@ -11,10 +11,9 @@ use std::path::{Path, PathBuf};
 use super::blocks::to_usize;
 use super::extent::checksum;
 use crate::backup::cut::{self, Cut, CutFile, Role, Stamp, Target};
-use crate::backup::files::{Version, at, if_found, version};
+use crate::backup::files::{Version, at, if_found, log_base, version};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Found, TOPICS, TopicUuid, parse_partition_dir};
-use crate::storage::names::{FileKind, file_kind};
 use crate::sys;
 
 /// An open file keeps its disk space. Further files of sealed segments are opened when they are read.
@@ -117,18 +116,9 @@ impl Captured {
             _ if has_restarted => false,
             Some(tail) => self.tail_at(0, self.length)? == Some(tail),
             // Transaction indexes and `log-start-offset` grow in place.
-            None => !is_sealed(&self.path) && now.len() > self.length,
+            None => log_base(&self.path).is_none() && now.len() > self.length,
         })
     }
-}
-
-pub(super) fn kind(path: &Path) -> FileKind {
-    file_kind(&path.file_name().unwrap_or_default().to_string_lossy())
-}
-
-/// For any file of a cut but an active log.
-fn is_sealed(path: &Path) -> bool {
-    matches!(kind(path), FileKind::Log(_))
 }
 
 pub(super) type Files = HashMap<PathBuf, Captured>;
@@ -230,10 +220,8 @@ impl Target for Capture<'_> {
             file: Some(file.source.file.try_clone()?),
             version,
             length: file.length,
-            base: match (file.role, kind(file.path)) {
-                (Role::ActiveLog | Role::SealedLog, FileKind::Log(base)) => Some(base),
-                _ => None,
-            },
+            base: log_base(file.path)
+                .filter(|_| matches!(file.role, Role::ActiveLog | Role::SealedLog)),
             mode: file.source.metadata.mode() & 0o777,
             partition: self.partition(file.path),
             active_tail: None,
@@ -244,7 +232,7 @@ impl Target for Capture<'_> {
             };
             captured.active_tail = Some(tail);
         }
-        let is_sealed = captured.active_tail.is_none() && is_sealed(file.path);
+        let is_sealed = captured.active_tail.is_none() && log_base(file.path).is_some();
         let sealed_max = OPEN_SEALED_MAX.min(self.open_max / 4);
         if self.open < self.open_max && !(is_sealed && self.open_sealed >= sealed_max) {
             self.open += 1;

@@ -3,8 +3,7 @@
 use std::io;
 use std::ops::RangeInclusive;
 
-use super::blocks::{if_usable, is_readable};
-use super::envelope::damaged;
+use super::blocks::{damaged, if_usable, is_readable};
 use super::identity::Identity;
 use super::parallel::{self, DOWNLOADS, REQUESTS};
 use super::point::{self, CHECKPOINTS, COPIES, Checkpoint, Header, Link, Point};

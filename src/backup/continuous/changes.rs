@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 
 use super::blocks::{BLOCK_BYTES, Sha256, if_usable};
 use super::capture::{self, Files, modified_ns};
-use super::compaction::{self, Deferred, log_base};
+use super::compaction::{self, Deferred};
 use super::entry::Entry;
 use super::gaps::Gaps;
 use super::manifest::{Manifest, top_directory};
@@ -21,7 +21,7 @@ use super::scan::{Changed, Scanner};
 use super::upgrade::OldPoint;
 use super::uploader::{Priority, Uploader};
 use crate::backup::cut::{self, Cut, Stamp};
-use crate::backup::files::{Version, at, version, version_at};
+use crate::backup::files::{Version, at, log_base, version, version_at};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{JOURNAL, LeaderEpochs, cleaned_end};
 

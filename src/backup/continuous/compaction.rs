@@ -5,12 +5,10 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::ProgressBar;
 
-use super::capture::kind;
 use super::entry::Entry;
 use super::extent::LARGE_BYTES;
 use super::manifest::{Manifest, top_directory};
@@ -18,6 +16,7 @@ use super::packing::Packer;
 use super::parallel::Task;
 use super::scan::{Changed, Scanner};
 use super::uploader::{Priority, Uploader};
+use crate::backup::files::{kind, log_base};
 use crate::storage::names::{CLEANED, FileKind, TXN_INDEX};
 
 /// For the directory of each deferred partition, the base offset of its last stored segment.
@@ -37,12 +36,10 @@ impl Deferred {
             else {
                 continue;
             };
-            let output = files
-                .iter()
-                .filter(|changed| match kind(changed.path.as_ref()) {
-                    FileKind::Log(base) => base < last,
-                    other => other == FileKind::Leftover,
-                });
+            let output = files.iter().filter(|changed| match kind(&changed.path) {
+                FileKind::Log(base) => base < last,
+                other => other == FileKind::Leftover,
+            });
             let bytes: u64 = output.clone().map(|changed| changed.file.length).sum();
             if bytes > 0
                 && output
@@ -73,13 +70,6 @@ impl Deferred {
             Some((base, "log" | TXN_INDEX)) => !base.parse().is_ok_and(|base: i64| base >= last),
             _ => true,
         }
-    }
-}
-
-pub(super) fn log_base(path: impl AsRef<Path>) -> Option<i64> {
-    match kind(path.as_ref()) {
-        FileKind::Log(base) => Some(base),
-        _ => None,
     }
 }
 

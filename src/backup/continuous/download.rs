@@ -26,12 +26,19 @@ pub(crate) fn restore(
 ) -> io::Result<u64> {
     // The catalog has been read, so a failure is no longer a mistake in the setup.
     store.wait_during_outages(target.console.warn);
-    let download = Download::new(store, catalog, selection)?;
+    let download = Download {
+        store,
+        catalog,
+        copy: selection.find(catalog)?,
+        at_ms: selection.at_ms.unwrap_or(i64::MAX),
+        is_chosen: selection.at_ms.is_some() || selection.copy.is_some(),
+        bad_blocks: RefCell::default(),
+    };
     let damaged = target.run(&mut |dir| download.write_to(dir, target))?;
     Ok(damaged.max(download.bad_blocks.into_inner().len() as u64))
 }
 
-pub(super) struct Download<'a> {
+struct Download<'a> {
     store: &'a dyn ObjectStore,
     catalog: &'a Catalog,
     copy: &'a DatedCopy,
@@ -41,23 +48,8 @@ pub(super) struct Download<'a> {
     bad_blocks: RefCell<HashSet<Sha256>>,
 }
 
-impl<'a> Download<'a> {
-    pub(super) fn new(
-        store: &'a dyn ObjectStore,
-        catalog: &'a Catalog,
-        selection: Selection<'_>,
-    ) -> io::Result<Self> {
-        Ok(Self {
-            store,
-            catalog,
-            copy: selection.find(catalog)?,
-            at_ms: selection.at_ms.unwrap_or(i64::MAX),
-            is_chosen: selection.at_ms.is_some() || selection.copy.is_some(),
-            bad_blocks: RefCell::default(),
-        })
-    }
-
-    pub(super) fn write_to(&self, dir: &Path, target: &Restore<'_>) -> io::Result<Staged> {
+impl Download<'_> {
+    fn write_to(&self, dir: &Path, target: &Restore<'_>) -> io::Result<Staged> {
         match self.replay(dir, target) {
             Err(error) if is_unusable(&error) => Err(io::Error::other(format!(
                 "{error}; {}",

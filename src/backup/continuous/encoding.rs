@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use serde::Deserialize;
 
-use super::blocks::{BLOCK_BYTES, Sha256, ZSTD_LEVEL, to_usize};
-use super::envelope::{POINT_BYTES_MAX, Parts, damaged, decompress, get, seal};
+use super::blocks::{BLOCK_BYTES, Sha256, ZSTD_LEVEL, damaged, get, to_usize};
+use super::envelope::{POINT_BYTES_MAX, Parts, decompress, seal};
 use super::extent::{self, Extent, Source};
 use super::format1;
 use super::point::{Change, Header, Link, Point};

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::blocks::{Sha256, unusable};
+use super::blocks::{Sha256, damaged, get};
 use crate::backup::objects::ObjectStore;
 
 const MAGIC: &str = "mini-broker-point";
@@ -27,14 +27,6 @@ pub(super) fn read_inline(store: &dyn ObjectStore, key: &str) -> io::Result<Vec<
     Ok(Parts::of(key, &decompress(key, &get(store, key)?)?)?
         .inline
         .to_vec())
-}
-
-pub(super) fn damaged(key: &str) -> io::Error {
-    unusable(key, "is damaged")
-}
-
-pub(super) fn get(store: &dyn ObjectStore, key: &str) -> io::Result<Vec<u8>> {
-    store.get(key)?.ok_or_else(|| unusable(key, "is missing"))
 }
 
 pub(super) fn decompress(key: &str, object: &[u8]) -> io::Result<Vec<u8>> {

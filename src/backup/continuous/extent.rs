@@ -55,6 +55,16 @@ pub(super) struct Extent {
 }
 
 impl Extent {
+    /// All `bytes` of a source, without a checksum.
+    pub(super) fn whole(source: Source, bytes: u64) -> Self {
+        Self {
+            source,
+            offset: 0,
+            bytes,
+            checksum: 0,
+        }
+    }
+
     pub(super) fn is_list(&self) -> bool {
         matches!(self.source, Source::List(_))
     }

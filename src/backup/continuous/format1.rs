@@ -34,17 +34,8 @@ struct Change {
     loose: u64,
 }
 
-fn whole(source: Source, bytes: u64) -> Extent {
-    Extent {
-        source,
-        offset: 0,
-        bytes,
-        checksum: 0,
-    }
-}
-
 fn whole_block(block: Block) -> Extent {
-    whole(Source::Block(block), block.bytes)
+    Extent::whole(Source::Block(block), block.bytes)
 }
 
 /// `None` if the point is invalid.
@@ -53,7 +44,10 @@ pub(super) fn parse(key: &str, json: &str, inline: &[u8]) -> Option<point::Point
     // The loose bytes that no change has taken yet, last first.
     let mut unused: Vec<_> = old.packs.into_iter().rev().map(whole_block).collect();
     if !inline.is_empty() {
-        unused.push(whole(Source::Point(key.into()), inline.len() as u64));
+        unused.push(Extent::whole(
+            Source::Point(key.into()),
+            inline.len() as u64,
+        ));
     }
     let mut changed = Vec::with_capacity(old.changed.len());
     for change in old.changed {
@@ -67,7 +61,7 @@ pub(super) fn parse(key: &str, json: &str, inline: &[u8]) -> Option<point::Point
                 ..rest.clone()
             };
             if part.source.block().is_none() && inline.len() <= KEPT_INLINE_BYTES_MAX {
-                part = whole(Source::Inline(part.part_of(inline).ok()?.into()), bytes);
+                part = Extent::whole(Source::Inline(part.part_of(inline).ok()?.into()), bytes);
             }
             extents.push(part);
             (rest.offset, rest.bytes) = (rest.offset + bytes, rest.bytes - bytes);

@@ -3,13 +3,11 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
-use super::capture::kind;
-use super::compaction::log_base;
 use super::entry::LogState;
 use super::manifest::{Manifest, top_directory};
 use super::point::Point;
 use crate::backup::cut::CHECKPOINTS;
-use crate::backup::files::last_segment;
+use crate::backup::files::{kind, last_segment, log_base};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{
     Cleaned, Found, LeaderEpochs, Offsets, TOPICS, first_segment, parse_partition_dir,
@@ -103,7 +101,7 @@ impl Gaps {
                 || changed.contains(&format!("{dir}/{CLEANED}"))
                 || files
                     .clone()
-                    .any(|path| matches!(kind(path.as_ref()), FileKind::Replace(_)))
+                    .any(|path| matches!(kind(path), FileKind::Replace(_)))
             {
                 continue;
             }

@@ -294,12 +294,8 @@ fn store_lists(extents: &[Extent], packer: Packer<'_>) -> io::Result<Option<Vec<
         return Ok(None);
     }
     let store = |extents: &[Extent]| {
-        Ok(Extent {
-            source: Source::List(packer.uploader.put(serde_json::to_vec(extents)?)?),
-            offset: 0,
-            bytes: extent::length(extents),
-            checksum: 0,
-        })
+        let list = packer.uploader.put(serde_json::to_vec(extents)?)?;
+        Ok(Extent::whole(Source::List(list), extent::length(extents)))
     };
     extents
         .chunks(to_usize(LIST_MAX))

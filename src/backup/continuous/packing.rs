@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::path::Path;
 use std::sync::OnceLock;
 
 use super::blocks::to_usize;
-use super::capture::kind;
 use super::extent::{Extent, LARGE_BYTES, Source, checksum};
 use super::manifest::top_directory;
 use super::uploader::{Priority, Uploader};
+use crate::backup::files::log_base;
 use crate::storage::data_dir::parse_partition_dir;
-use crate::storage::names::FileKind;
 
 pub(super) struct Piece<'a> {
     pub(super) path: &'a str,
@@ -31,11 +29,8 @@ enum Group<'a> {
 
 impl<'a> Group<'a> {
     fn of(path: &'a str) -> Self {
-        match (
-            kind(Path::new(path)),
-            top_directory(path).and_then(parse_partition_dir),
-        ) {
-            (FileKind::Log(_), Some((topic, _))) => Self::Topic(topic),
+        match top_directory(path).and_then(parse_partition_dir) {
+            Some((topic, _)) if log_base(path).is_some() => Self::Topic(topic),
             _ => Self::Metadata,
         }
     }

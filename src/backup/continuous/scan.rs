@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -416,13 +415,5 @@ impl ReadAt for Patched<'_> {
             patches.apply(buffer.split_at_mut(bytes).0, position)?;
         }
         Ok(bytes)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_resident(&self, _position: u64, _len: u64) -> io::Result<bool> {
-        Ok(true)
     }
 }

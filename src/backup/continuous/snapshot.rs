@@ -216,14 +216,15 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The blocks that hold the files, each with the paths that need it.
-    pub(super) fn blocks(&self) -> io::Result<Vec<(Block, Vec<&str>)>> {
-        let entries: Vec<_> = self.manifest.entries.iter().collect();
-        let expanded = parallel::map(&entries, DOWNLOADS, |(_, entry)| {
-            extent::expand(self.store, &entry.extents)
-        })?;
+    pub(super) fn blocks(&mut self) -> io::Result<Vec<(Block, Vec<&str>)>> {
+        self.expand()?;
         let mut blocks: HashMap<Block, Vec<&str>> = HashMap::new();
-        for ((path, _), extents) in entries.into_iter().zip(expanded) {
-            for block in extents.iter().filter_map(|extent| extent.source.block()) {
+        for (path, entry) in &self.manifest.entries {
+            for block in entry
+                .extents
+                .iter()
+                .filter_map(|extent| extent.source.block())
+            {
                 let paths = blocks.entry(block).or_default();
                 if paths.last() != Some(&path.as_str()) {
                     paths.push(path);

@@ -132,9 +132,7 @@ fn equal_blocks(
 
 fn whole(block: Block, content: &[u8]) -> Extent {
     Extent {
-        source: Source::Block(block),
-        offset: 0,
-        bytes: block.bytes,
         checksum: checksum(content),
+        ..Extent::whole(Source::Block(block), block.bytes)
     }
 }

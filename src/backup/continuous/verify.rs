@@ -33,7 +33,7 @@ pub(crate) fn verify(
 ) -> io::Result<Verification> {
     store.wait_during_outages(warn);
     let mut result = Verification::default();
-    let snapshot = match Snapshot::newest(store, catalog) {
+    let mut snapshot = match Snapshot::newest(store, catalog) {
         Err(error) if is_unusable(&error) => {
             result.findings.push(finding(COPIES, error.to_string()));
             return Ok(result);

@@ -12,10 +12,10 @@ use std::time::Duration;
 use super::{CutFile, Pass, Role, Stamp};
 use crate::backup::activity;
 use crate::backup::ends::End;
-use crate::backup::files::{Listing, Source, at, if_found, list, version};
-use crate::storage::names::{
-    APPEND_TIMES, FileKind, PRODUCERS, TXN_INDEX, file_kind, segment_file,
+use crate::backup::files::{
+    Listing, Source, at, if_found, is_index, kind, list, log_base, version,
 };
+use crate::storage::names::{APPEND_TIMES, FileKind, PRODUCERS, TXN_INDEX, segment_file};
 use crate::storage::recovery::copy::aborts_below;
 
 /// Files that are open at once. The older files of a larger partition are copied in advance, and again if they change.
@@ -64,14 +64,6 @@ pub(super) fn add(pass: &mut Pass<'_>, dir: &Path, end: Option<End>) -> io::Resu
     ))))
 }
 
-pub(super) fn kind(name: &OsStr) -> FileKind {
-    file_kind(&name.to_string_lossy())
-}
-
-pub(super) fn is_index(name: &OsStr) -> bool {
-    matches!(kind(name), FileKind::Index(_) | FileKind::TimeIndex(_))
-}
-
 /// The files that must be from the same moment.
 #[derive(PartialEq)]
 struct Segments {
@@ -82,10 +74,7 @@ struct Segments {
 impl Segments {
     /// Ignores segments after `last_base`. The indexes of the last segment change with every append, and are rebuilt instead.
     fn of(mut files: Listing, last_base: Option<i64>) -> Self {
-        let bases = files.keys().filter_map(|name| match kind(name) {
-            FileKind::Log(base) => Some(base),
-            _ => None,
-        });
+        let bases = files.keys().filter_map(log_base);
         let last_base = last_base.or_else(|| bases.max()).unwrap_or(i64::MAX);
         let is_replacing = files
             .keys()

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::Target;
-use super::partition::{is_index, kind};
-use crate::backup::files::{Listing, is_result, list, version_at};
+use crate::backup::files::{Listing, is_index, is_result, kind, list, version_at};
 use crate::backup::now_ms;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::LeaderEpochs;

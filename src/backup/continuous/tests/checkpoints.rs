@@ -98,7 +98,7 @@ fn packs_of_deleted_records_are_not_downloaded() {
     }
     writer.round(NOW).unwrap();
     checkpoint(&mut writer);
-    let snapshot = Snapshot::newest(&*site.store, &site.catalog()).unwrap();
+    let mut snapshot = Snapshot::newest(&*site.store, &site.catalog()).unwrap();
     let download: u64 = snapshot
         .blocks()
         .unwrap()
