@@ -6,6 +6,8 @@ sent N         an idempotent producer has written N to NAME-orders
 read VALUE     the group NAME-audit, with automatic commits and auto.offset.reset=latest, got this record of that topic
 committed N    a transaction has written N to NAME-debits and NAME-credits, and the offset after the debit for NAME-billing
 recreated WHY  the transactional producer was replaced after an error
+
+The COPIERS also run a consume-transform-produce loop from NAME-orders to NAME-copies. The backup of the first round has no group at all.
 """
 
 import contextlib
@@ -29,6 +31,7 @@ from programs import JVM
 SOURCES = ROOT / "tests/kafka/clients"
 PYTHON_PACKAGES = {"librdkafka": "confluent-kafka==2.16.2", "kafka-python": "kafka-python==3.0.12", "aiokafka": "aiokafka==0.14.0"}
 LIBRARIES = ("java", *PYTHON_PACKAGES, "kafkajs", "franz-go", "sarama")
+COPIERS = ("librdkafka", "aiokafka")
 EVENTS = ("sent", "read", "committed")
 # More than a backup loses, so that a consumer's old position is valid again.
 REPLACEMENT_RECORDS = 50
@@ -61,10 +64,6 @@ def stable_port() -> int:
 class Application:
     def __init__(self, name: str, command: list[str | Path], machine: Machine) -> None:
         self.name, self.log, self.counts = name, machine.log.with_name(f"{name}.log"), dict.fromkeys(EVENTS, 0)
-        lines = machine.connect()
-        for topic in ("orders", "debits", "credits"):
-            lines.ok(f"CREATE {name}-{topic}")
-        lines.ok(f"COMMIT {name}-audit {name}-orders/0 0")
         with self.log.open("ab") as log:
             self.process = subprocess.Popen([*command, f"127.0.0.1:{machine.port}", name], stdout=log, stderr=log)
 
@@ -95,6 +94,13 @@ class Application:
         assert numbers == sorted(set(numbers)), f"{self.name}: orders are repeated or reordered"
         wait_for(f"the group of {self.name} to read the records that it skipped", lambda: set(stored) <= set(self.reported("read")), 90)
 
+    def check_copies(self, lines: Lines) -> None:
+        orders = list(self.records(lines, "orders").values())
+        wait_for(f"{self.name} to copy every order", lambda: set(orders) <= set(self.records(lines, "copies").values()), 90)
+        # A commit that names no member is not fenced by a rebalance, so aiokafka can repeat a record in Kafka too.
+        if self.name != "aiokafka":
+            assert list(self.records(lines, "copies").values())[: len(orders)] == orders, f"{self.name} did not copy each order once"
+
     def check_transfers(self, lines: Lines) -> None:
         committed = [int(number) for number in self.since_mark("committed")]
         stored = [self.records(lines, topic) for topic in ("debits", "credits")]
@@ -118,16 +124,41 @@ def wait_for_progress(applications: list[Application]) -> None:
             wait_for(f"{application.name} to print {event!r}", lambda it=application, event=event: it.since_mark(event))
 
 
+def start_without_groups(machine: Machine, libraries: Sequence[str]) -> None:
+    """Stores the topics, and leaves a broker running whose backup stores nothing else."""
+    machine.start()
+    lines = machine.connect()
+    for name in libraries:
+        for topic in ("orders", "debits", "credits", "copies"):
+            lines.ok(f"CREATE {name}-{topic}")
+    machine.stop()
+    usual, machine.command = machine.command, [*machine.command, "--backup-every=1h"]
+    machine.start()
+    machine.command = usual
+    wait_for("the first point", lambda: "stored the copy" in machine.output())
+
+
+def check_unknown_group(machine: Machine, topic: str, first_new: str) -> None:
+    """To the broker, this is a member that returns without its old id."""
+    from confluent_kafka import Consumer
+
+    settings = {"bootstrap.servers": f"127.0.0.1:{machine.port}", "group.id": first_new, "auto.offset.reset": "latest"}
+    with contextlib.closing(Consumer(settings)) as consumer:
+        consumer.subscribe([topic])
+        wait_for("an unknown group to read the new records", lambda: first_new.encode() in [it.value() for it in consumer.consume(100, 1)], 60)
+
+
 def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], rounds: int, seed: int) -> Iterator[str]:
     commands, chance = {name: install(name) for name in libraries}, random.Random(seed)
     directory.mkdir()
     command = [binary, "--backup", f"s3://{BUCKET}/{directory.name}", f"--listen=127.0.0.1:{stable_port()}", "--data-dir", directory / "data"]
     with Machine(command, variables(store.http), directory / "data", directory / "broker.log") as machine, contextlib.ExitStack() as running:
-        machine.start()
+        start_without_groups(machine, libraries)
         applications = [running.enter_context(contextlib.closing(Application(name, commands[name], machine))) for name in libraries]
         wait_for_progress(applications)
         for number in range(1, rounds + 1):
-            machine.wait_for_backup(time.time())
+            if number > 1:
+                machine.wait_for_backup(time.time())
             wait_for_progress(applications)
             time.sleep(chance.random())
             machine.lose()
@@ -137,12 +168,15 @@ def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], 
             for name in libraries:
                 for index in range(REPLACEMENT_RECORDS):
                     lines.ok(f"PUT {name}-orders new-{number}-{index}")
+            check_unknown_group(machine, f"{libraries[0]}-orders", f"new-{number}-0")
             wait_for_progress(applications)
             commits, lost = lines.rows("READ __consumer_offsets -1000 max=1000"), 0
             for application, orders in zip(applications, sent, strict=True):
                 application.check_orders(lines)
                 application.check_transfers(lines)
                 application.check_offsets(lines, commits)
+                if application.name in COPIERS:
+                    application.check_copies(lines)
                 lost += len(set(orders) - set(application.records(lines, "orders").values()))
             warnings = dict(lines.rows("WARNINGS"))
             assert "the backup of 2" in warnings["restored"] and f"{libraries[0]}-audit" in warnings["restored_clients"], warnings

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 ADDRESS, NAME = sys.argv[1:]
 ORDERS, DEBITS, CREDITS, AUDIT, BILLING = (f"{NAME}-{part}" for part in ("orders", "debits", "credits", "audit", "billing"))
+COPIES, COPIER = f"{NAME}-copies", f"{NAME}-copier"
 SETTINGS = {"bootstrap_servers": ADDRESS, "client_id": NAME}
 PAUSE = 0.3
 
@@ -77,7 +78,24 @@ def librdkafka():
             except KafkaException as error:
                 report("recreated", error.args[0].name())
 
-    run_threads(order, audit, transfer)
+    def copy():
+        consumer = Consumer(settings | {"group.id": COPIER, "enable.auto.commit": False, "auto.offset.reset": "earliest"})
+        consumer.subscribe([ORDERS])
+        while True:
+            producer = Producer(settings | {"transactional.id": COPIER})
+            with contextlib.suppress(KafkaException):
+                producer.init_transactions()
+                for partition in consumer.committed(consumer.assignment()):
+                    consumer.seek(TopicPartition(ORDERS, 0, max(partition.offset, 0)))
+                while True:
+                    if (record := consumer.poll(1)) is not None and not record.error():
+                        member = consumer.consumer_group_metadata()
+                        producer.begin_transaction()
+                        producer.produce(COPIES, record.value())
+                        producer.send_offsets_to_transaction([TopicPartition(ORDERS, 0, record.offset() + 1)], member)
+                        producer.commit_transaction()
+
+    run_threads(order, audit, transfer, copy)
 
 
 def kafka_python():
@@ -169,7 +187,24 @@ async def aiokafka():
                 report("recreated", type(error).__name__)
                 await asyncio.sleep(PAUSE)
 
-    await asyncio.gather(order(), audit(), transfer())
+    async def copy(number):
+        """Its commits name no member, and its consumer and producer have different client ids."""
+        async with AIOKafkaConsumer(ORDERS, **SETTINGS, group_id=COPIER, enable_auto_commit=False, auto_offset_reset="earliest") as consumer:
+            while True:
+                with contextlib.suppress(KafkaError):
+                    async with AIOKafkaProducer(bootstrap_servers=ADDRESS, transactional_id=f"{COPIER}-{number}") as producer:
+                        for partition in consumer.assignment():
+                            consumer.seek(partition, await consumer.committed(partition) or 0)
+                        while True:
+                            for partition, records in (await consumer.getmany(timeout_ms=1000, max_records=20)).items():
+                                await producer.begin_transaction()
+                                for record in records:
+                                    await producer.send(COPIES, record.value)
+                                await producer.send_offsets_to_transaction({partition: records[-1].offset + 1}, COPIER)
+                                await producer.commit_transaction()
+                await asyncio.sleep(PAUSE)
+
+    await asyncio.gather(order(), audit(), transfer(), copy(1), copy(2))
 
 
 {"librdkafka": librdkafka, "kafka-python": kafka_python, "aiokafka": lambda: asyncio.run(aiokafka())}[NAME]()
