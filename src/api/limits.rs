@@ -130,7 +130,7 @@ pub(crate) const OFFSETS: StateLimit = StateLimit {
 pub(crate) const GROUP_TOPICS: StateLimit = StateLimit {
     name: "group_topics",
     what: "group-topic pairs with committed offsets",
-    max: 100_000,
+    max: if cfg!(test) { 20_000 } else { 100_000 },
     unit_bytes: 1000,
     remedy: DELETE_GROUPS,
 };

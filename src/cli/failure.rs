@@ -130,7 +130,6 @@ fn with_command(message: &str) -> String {
             format!("`mini-broker topics create {topic} --partitions <n>` creates more")
         }
         ["CREATE", topic, ..] => format!("`mini-broker topics create {topic}` creates it"),
-        ["FORGET", ..] => "`mini-broker groups delete` deletes unused groups".to_owned(),
         ["PUT", ..] => "`mini-broker produce` reads keys with --key-separator or --json".to_owned(),
         ["use", "TAIL", ..] => "omit --group".to_owned(),
         _ => return fact.to_owned(),
@@ -140,12 +139,11 @@ fn with_command(message: &str) -> String {
 
 /// Splits the text of an `ERR` line into the fact and its advice to send a verb of the line protocol. The advice may be empty.
 fn split_verb_advice(message: &str) -> (&str, &str) {
-    const ADVICE: [&str; 9] = [
+    const ADVICE: [&str; 8] = [
         "; ALTER ",
         "; CONSUME ",
         "; CREATE ",
         "; DESCRIBE ",
-        "; FORGET ",
         "; SEGMENTS ",
         "; TOPICS ",
         "; use TAIL ",

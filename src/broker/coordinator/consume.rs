@@ -41,6 +41,11 @@ impl<F: Fs> Coordinator<'_, F> {
         let topic = self.store.find_topic(consume.topic)?.1.name.clone();
         self.groups.set_time(now.wall_ms);
         let partitions = self.store.partition_keys(&topic).len();
+        if !self.groups.committed.has_topic(consume.group, &topic) {
+            // With `ack=auto`, no response would tell the consumer that its commits fail.
+            let place = Place::new(consume.group, &topic, 0);
+            self.groups.committed.check(place, &Commit::at(0))?;
+        }
         self.groups.make_room(consume.group, &topic, partitions)?;
         let subscription = self.groups.subscription(consume.group, &topic)?;
         self.store

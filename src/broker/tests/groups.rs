@@ -647,3 +647,26 @@ fn a_partition_that_cannot_be_read_ends_a_consume_behind_what_the_others_have() 
     };
     assert_eq!(error.code, ErrorCode::NotAssigned);
 }
+
+#[test]
+fn leaked_groups_raise_a_warning_and_then_keep_a_new_consumer_out_until_one_is_deleted() {
+    let mut rig = rig_with(FsyncPolicy::Never, 1);
+    let max = crate::api::limits::GROUP_TOPICS.max;
+    let mut leak = |numbers: std::ops::Range<usize>| {
+        for group in numbers.map(|number| number.to_string()) {
+            let place = Place::new(group.as_bytes(), "t", 0);
+            rig.broker.groups.committed.set(place, Commit::at(0), 0);
+        }
+        rig.broker.limits_warning()
+    };
+    let near = max / 5 * 4;
+    assert_eq!(leak(1..near), None);
+    assert!(leak(0..1).unwrap().starts_with("80% of the limit"));
+    leak(near..max);
+    let message = rig.error(&Request::Consume(CONSUME)).message;
+    assert!(message.contains(&format!("{max} group-topic pairs")));
+    assert!(message.contains("groups delete"), "{message}");
+    commit_at(&mut rig, "7", 1);
+    rig.reply(&Request::Forget(b"7"));
+    consume(&mut rig, ALICE);
+}
