@@ -151,3 +151,23 @@ tests:
         exp_samples:
           - labels: '{alertname="MiniBrokerBackupOld", instance="stopped"}'
             value: 1
+
+  - name: a limit raises one alert, from 80% on
+    interval: 1m
+    input_series:
+      - series: mini_broker_limit_used{limit="connections"}
+        values: 80x10
+      - series: mini_broker_limit_max{limit="connections"}
+        values: 100x10
+      - series: mini_broker_limit_used{limit="topics"}
+        values: 79x10
+      - series: mini_broker_limit_max{limit="topics"}
+        values: 100x10
+      - series: mini_broker_warning{kind="limits"}
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (alertname, limit) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="MiniBrokerNearLimit", limit="connections"}'
+            value: 1

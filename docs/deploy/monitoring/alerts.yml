@@ -21,13 +21,23 @@ groups:
           description: "The disk is full or failing, or a partition is unavailable. /health tells the reason. Readers are served."
 
       - alert: MiniBrokerWarning
-        expr: mini_broker_warning == 1
+        expr: mini_broker_warning{kind!="limits"} == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has the warning {{ $labels.kind }}"
           description: "`mini-broker status` shows the details and the next step."
+
+      # Connections, partitions, committed offsets, transactional ids and the broker's other state.
+      - alert: MiniBrokerNearLimit
+        expr: mini_broker_limit_used / mini_broker_limit_max >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit {{ $labels.limit }}"
+          description: "At the limit, clients that need more are refused. `mini-broker status` names the remedy."
 
       - alert: MiniBrokerReadOnly
         expr: mini_broker_read_only_partitions > 0

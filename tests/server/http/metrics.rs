@@ -265,3 +265,32 @@ fn a_scrape_counts_the_records_of_every_queue_by_state() {
         );
     }
 }
+
+#[test]
+fn a_limit_has_its_series_and_raises_a_warning_from_80_percent_on() {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--max-topics=5", "--max-connections=70"];
+    let server = Server::start(&directory.path().join("data"), &flags);
+    let mut client = server.client();
+    for topics in 1..=4 {
+        client.ask(&format!("CREATE t{topics}"));
+        let scrape = Scrape::of(&server);
+        for (series, expected) in [
+            (r#"mini_broker_limit_max{limit="connections"}"#, 70),
+            (r#"mini_broker_limit_used{limit="topics"}"#, topics),
+            (
+                r#"mini_broker_warning{kind="limits"}"#,
+                u64::from(topics == 4),
+            ),
+        ] {
+            assert_eq!(scrape.count(series), expected, "{series}");
+        }
+    }
+    let manual = include_str!("../../../docs/reference/limits.md");
+    for series in Scrape::of(&server).series.keys() {
+        if let Some(label) = series.strip_prefix("mini_broker_limit_max") {
+            let name = label.split('"').nth(1).unwrap();
+            assert!(manual.contains(&format!("`{name}`")), "limits.md: {name}");
+        }
+    }
+}

@@ -366,3 +366,15 @@ fn users_see_only_their_own_refusals_and_cannot_trace() {
     assert!(ann.ask("TRACE").starts_with("ERR NOT_AUTHORIZED"));
     assert!(root.ask("TRACE").starts_with("OK 0 "));
 }
+
+#[test]
+fn a_refusal_at_a_limit_names_it_and_its_remedy_even_if_the_response_cannot() {
+    let (server, mut client, _dir) = start(&["--max-topics=1"]);
+    call(&server, METADATA, 1, &one(&string("second")));
+    client.ask("CREATE third");
+    let refusals = texts(&mut client, "REFUSALS");
+    assert_eq!(refusals.len(), 2, "{refusals:?}");
+    for text in refusals {
+        assert!(text.contains("(--max-topics); delete unused"), "{text}");
+    }
+}
