@@ -74,3 +74,38 @@ impl Pace {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each write is `age_ms` old on arrival.
+    fn is_recognized(records: u32, interval_ms: i64, age_ms: i64) -> bool {
+        let mut pace = Pace::default();
+        (1..1000).any(|number| {
+            let wall_ms: i64 = number * interval_ms;
+            let mono = Duration::from_millis(wall_ms.unsigned_abs());
+            pace.note_write(
+                records,
+                Some(wall_ms - age_ms),
+                Duration::ZERO,
+                Now { wall_ms, mono },
+            )
+            .is_some()
+        })
+    }
+
+    #[test]
+    fn a_tight_loop_is_recognized_with_any_linger() {
+        for linger_ms in [0, 5, 1000] {
+            assert!(is_recognized(1, linger_ms + 1, linger_ms), "{linger_ms}");
+        }
+    }
+
+    #[test]
+    fn pauses_batches_and_overlapping_sends_are_no_tight_loop() {
+        assert!(!is_recognized(1, 20, 5));
+        assert!(!is_recognized(2, 1, 0));
+        assert!(!is_recognized(1, 2, 5));
+    }
+}

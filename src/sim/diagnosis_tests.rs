@@ -20,7 +20,7 @@ use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 const MAX_POLL_SECONDS: i32 = 300;
 
 /// Runs a test on the topic `orders`, which has two partitions of five records.
-fn scenario(test: impl AsyncFnOnce(Sim, Connection) + 'static) {
+pub(super) fn scenario(test: impl AsyncFnOnce(Sim, Connection) + 'static) {
     let sim = Sim::new(0);
     sim.spawn("test", async |sim| {
         let mut admin = sim.connect("admin").await;
@@ -99,7 +99,7 @@ async fn fetch(connection: &mut Connection, offsets: &[i64]) {
 }
 
 /// The only member of its group. It assigns itself `orders`, whatever it subscribes to.
-struct Member {
+pub(super) struct Member {
     group_id: &'static str,
     connection: Connection,
     id: String,
@@ -108,7 +108,7 @@ struct Member {
 
 impl Member {
     /// Joins the group `g`, and fetches.
-    async fn start(sim: &Sim, topics: &[&str], offsets: &[i64]) -> Self {
+    pub(super) async fn start(sim: &Sim, topics: &[&str], offsets: &[i64]) -> Self {
         let mut member = Self::join(sim, "g", topics).await;
         fetch(&mut member.connection, offsets).await;
         member
@@ -144,7 +144,7 @@ impl Member {
     }
 
     /// Sends heartbeats, and fetches at these offsets if there are any.
-    async fn run(&mut self, sim: &Sim, seconds: i32, offsets: &[i64]) {
+    pub(super) async fn run(&mut self, sim: &Sim, seconds: i32, offsets: &[i64]) {
         for _ in 0..seconds / 5 {
             sim.sleep(5000).await;
             let heartbeat = HeartbeatRequest {
@@ -160,7 +160,7 @@ impl Member {
         }
     }
 
-    async fn commit(&mut self, partition_index: i32, committed_offset: i64) {
+    pub(super) async fn commit(&mut self, partition_index: i32, committed_offset: i64) {
         let partition = OffsetCommitPartition {
             partition_index,
             committed_offset,
@@ -180,7 +180,7 @@ impl Member {
         self.connection.call(2, &request).await.unwrap();
     }
 
-    async fn leave(&mut self, reason: Option<&str>) {
+    pub(super) async fn leave(&mut self, reason: Option<&str>) {
         let member = LeavingMember {
             member_id: &self.id,
             reason,

@@ -16,6 +16,7 @@
 )]
 
 mod admin_tests;
+mod answer_tests;
 mod batch;
 mod connection;
 mod damage;

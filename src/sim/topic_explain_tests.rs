@@ -9,7 +9,7 @@ use super::world::{Crash, Sim};
 use crate::clock::Clock;
 
 /// Runs a test on the topic `t` with these options.
-fn scenario(options: &'static str, test: impl AsyncFnOnce(Sim, Connection) + 'static) {
+pub(super) fn scenario(options: &'static str, test: impl AsyncFnOnce(Sim, Connection) + 'static) {
     scenario_in(&Sim::new(0), options, test);
 }
 
@@ -45,7 +45,7 @@ async fn expect(admin: &mut Connection, cause: &str, words: &str) -> Value {
     report
 }
 
-async fn put(admin: &mut Connection, target: &str, key: &str, value: &str) {
+pub(super) async fn put(admin: &mut Connection, target: &str, key: &str, value: &str) {
     let request = format!(
         "PRODUCE {target} {} {}\n{key}{value}",
         key.len(),
@@ -54,13 +54,13 @@ async fn put(admin: &mut Connection, target: &str, key: &str, value: &str) {
     admin.must(&request).await;
 }
 
-async fn put_keys(admin: &mut Connection, value: &str) {
+pub(super) async fn put_keys(admin: &mut Connection, value: &str) {
     for key in 0..40 {
         put(admin, "t", &format!("key{key}"), value).await;
     }
 }
 
-fn numbered(sim: &Sim, count: u32) -> Vec<u8> {
+pub(super) fn numbered(sim: &Sim, count: u32) -> Vec<u8> {
     let message = |number: u32| Message {
         key: None,
         value: Some(number.to_string()),
@@ -68,7 +68,7 @@ fn numbered(sim: &Sim, count: u32) -> Vec<u8> {
     batch::encode(sim, &(0..count).map(message).collect::<Vec<_>>())
 }
 
-async fn produce(sim: &Sim, partition: i32, batch: &[u8]) {
+pub(super) async fn produce(sim: &Sim, partition: i32, batch: &[u8]) {
     let mut producer = sim.connect("producer").await;
     producer.send_produce("t", partition, batch);
     producer.read_produce().await.unwrap();
@@ -389,4 +389,37 @@ fn compaction_is_due_until_a_full_disk_stops_it() {
         sim.sleep(200_000).await;
         expect(&mut admin, "compaction_stopped", "full disk").await;
     });
+}
+
+#[test]
+fn an_empty_dead_letter_topic_gets_no_warning() {
+    scenario("partitions=1", async |_, mut admin| {
+        assert_eq!(inspect(&mut admin).await["findings"][0]["warning"], true);
+        let setting = crate::api::share::DEAD_LETTER_TOPIC;
+        admin.must(&format!("QUEUE jobs {setting}=t")).await;
+        assert_eq!(inspect(&mut admin).await["findings"][0]["warning"], false);
+    });
+}
+
+#[test]
+fn a_copy_that_kept_its_partitions_is_not_called_an_addition() {
+    type Hash = fn(&[u8]) -> u32;
+    let murmur2: Hash = |key| crate::murmur2::murmur2(key).cast_unsigned() & 0x7fff_ffff;
+    let cases: [(Hash, _); 2] = [(murmur2, "by a copy"), (crc32fast::hash, "and CRC-32")];
+    for (hash, words) in cases {
+        scenario("partitions=5", async move |_, mut admin| {
+            for key in (0..40).map(|key| format!("key{key}")) {
+                put(
+                    &mut admin,
+                    &format!("t/{}", hash(key.as_bytes()) % 3),
+                    &key,
+                    "copied",
+                )
+                .await;
+            }
+            put_keys(&mut admin, "new").await;
+            let report = expect(&mut admin, "keys_in_several_partitions", words).await;
+            assert!(!report.to_string().contains("were added"), "{report:#}");
+        });
+    }
 }

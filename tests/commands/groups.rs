@@ -563,3 +563,48 @@ fn a_reset_is_marked_as_one_unless_the_broker_is_too_old_for_that() {
     let mut admin = Admin::connect(broker.addr()).unwrap();
     assert_eq!(admin.committed("g", "t").unwrap()[0].offset, Some(2));
 }
+
+#[test]
+fn skip_passes_markers_and_aborted_records_and_needs_one_partition() {
+    use std::io::{BufRead, BufReader, Write};
+
+    let broker = filled();
+    let mut client = std::net::TcpStream::connect(broker.addr()).unwrap();
+    client
+        .write_all(b"COMMIT g t/0 5\nTXN BEGIN\nPUT t/0 x\nTXN ABORT\nPUT t/0 bad\n")
+        .unwrap();
+    assert_eq!(BufReader::new(&client).lines().take(5).count(), 5);
+    let skip = |target| {
+        run(
+            &broker,
+            &["groups", "reset", "g", "--skip", "--topic", target],
+        )
+    };
+    assert!(skip("t").err.contains("needs one partition"));
+    assert_eq!(skip("t/0").good(), "t\t0\t5\t8\t7\n");
+    assert!(skip("t/0").err.contains("no record to skip"));
+}
+
+#[test]
+fn explain_is_short_until_something_is_wrong() {
+    let broker = filled();
+    run(&broker, &["consume", "t", "--group", "g"]).good();
+    let healthy = run(&broker, &["explain", "g"]).good();
+    assert!(
+        healthy.starts_with("Nothing unusual") && healthy.lines().count() <= 3,
+        "{healthy}"
+    );
+    for partition in ["t/0", "t/1"] {
+        run_with_input(&broker, &["produce", partition, "--key", "k"], b"x\n").good();
+    }
+    let answer = run(&broker, &["explain"]).good();
+    assert!(
+        answer.contains("Problem: Topic t has keys in several"),
+        "{answer}"
+    );
+    assert!(
+        run(&broker, &["explain", "absent"])
+            .err
+            .contains("No topic has that name")
+    );
+}

@@ -43,18 +43,7 @@ fn a_loop_says_that_the_group_has_never_committed() {
 #[test]
 fn a_member_with_most_lag_is_called_slow_only_if_the_load_is_even() {
     for (owners, is_even) in [([0, 0, 1, 1, 2, 2], true), ([0, 1, 1, 1, 1, 2], false)] {
-        let mut group = Group::new(GroupKind::Classic, 6);
-        group.facts.members = 3;
-        group.facts.roster.extend((0..3).map(|number| Member {
-            id: format!("m{number}"),
-            host: "10.0.0.5".to_owned(),
-            partitions: Vec::new(),
-            session: MemberSession::default(),
-            presence: Presence::Active,
-        }));
-        for (partition, owner) in group.facts.partitions.iter_mut().zip(owners) {
-            partition.owner = Some(owner);
-        }
+        let mut group = group_of(3, &owners);
         let found = group.is_named(Cause::FallingBehind, |group| {
             group.produce(100);
             for (partition, owner) in owners.into_iter().enumerate() {
@@ -87,4 +76,69 @@ fn a_loss_includes_partitions_without_a_commit_also_after_a_restart() {
         let evidence = group.run(1, |_| {})[0].evidence.join(" ");
         assert!(evidence.contains("missed 205 offsets"), "{evidence}");
     }
+}
+
+/// A group of the members `m0` and so on, with the owner of each partition.
+fn group_of(members: usize, owners: &[usize]) -> Group {
+    let mut group = Group::new(GroupKind::Classic, owners.len().try_into().unwrap());
+    group.facts.members = members;
+    for index in 0..members {
+        let own = (0..).zip(owners).filter(|(_, owner)| **owner == index);
+        group.facts.roster.push(Member {
+            id: format!("m{index}"),
+            host: "10.0.0.5".to_owned(),
+            partitions: own.map(|(number, _)| ("t".into(), number)).collect(),
+            session: MemberSession::default(),
+            presence: if owners.contains(&index) {
+                Presence::Active
+            } else {
+                Presence::Idle
+            },
+        });
+    }
+    for (partition, owner) in group.facts.partitions.iter_mut().zip(owners) {
+        partition.owner = Some(*owner);
+    }
+    group
+}
+
+#[test]
+fn the_commits_of_one_member_do_not_hide_that_another_hangs() {
+    let mut group = group_of(2, &[0, 1]);
+    group.run(1, |_| {});
+    group.is_fetching = false;
+    let found = group.is_named(Cause::NotFetching, |group| {
+        group.produce(10);
+        group.commit_every(1);
+    });
+    assert!(found.detail.unwrap().starts_with("m1 at"));
+    assert!(!found.advice.unwrap().contains("still commits"));
+}
+
+#[test]
+fn idle_members_lead_to_another_assignor_instead_of_more_consumers() {
+    let found = group_of(2, &[0, 0, 0]).is_named(Cause::FallingBehind, |group| {
+        group.produce(100);
+        (0..3).for_each(|partition| group.commit(partition, 50));
+    });
+    assert!(found.advice.unwrap().contains("round-robin"));
+}
+
+#[test]
+fn heartbeats_between_records_explain_a_long_batch_but_not_forever() {
+    let mut group = group_of(1, &[0]);
+    group.facts.heartbeats_show_progress = true;
+    group.produce(200);
+    (group.first().fetch, group.is_fetching) = (Some(fetch(group.now(), 0, 0)), false);
+    assert_eq!(group.stays_healthy(200, |_| {}).cause, Cause::CatchingUp);
+    group.is_named(Cause::NotFetching, |_| {});
+}
+
+#[test]
+fn a_refused_commit_is_not_blamed_on_the_application() {
+    let found = Group::classic().is_named(Cause::NotCommitting, |group| {
+        group.produce(1);
+        group.facts.refused_commit = Some((group.now(), "full".into(), "delete groups".into()));
+    });
+    assert_eq!(found.advice.unwrap(), "Delete groups.");
 }

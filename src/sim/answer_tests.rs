@@ -1,0 +1,136 @@
+//! The short answer of WHY, for troubles and for the healthy situations that resemble them.
+
+use serde_json::Value;
+
+use super::connection::Connection;
+use super::diagnosis_tests::{Member, scenario as group_scenario};
+use super::topic_explain_tests::{numbered, produce, put, put_keys, scenario};
+
+/// Checks the causes of all findings, and returns the answer.
+async fn expect(admin: &mut Connection, request: &str, causes: &[&str]) -> Value {
+    let answer: Value = serde_json::from_str(&admin.listing(request).await.unwrap()[0]).unwrap();
+    let findings = answer["findings"].as_array().unwrap().iter();
+    let found: Vec<_> = findings.map(|it| it["cause"].as_str().unwrap()).collect();
+    assert_eq!(found, causes, "{request}: {answer:#}");
+    answer
+}
+
+#[test]
+fn a_group_and_its_topic_include_each_other_with_the_worst_first() {
+    group_scenario(async |sim, mut admin| {
+        for target in ["orders/0", "orders/1"] {
+            put(&mut admin, target, "key", target).await;
+        }
+        let _member = Member::start(&sim, &["orders"], &[6, 6]).await;
+        let causes = ["keys_in_several_partitions", "started_at_end"];
+        for request in ["WHY", "WHY g", "WHY orders"] {
+            expect(&mut admin, request, &causes).await;
+        }
+        admin.must("CREATE g").await;
+        let answer = expect(&mut admin, "WHY g", &causes).await;
+        assert_eq!(answer["summary"], "2 findings in group g and 2 topics.");
+        admin.must("CREATE other").await;
+        expect(&mut admin, "WHY other", &[]).await;
+    });
+}
+
+#[test]
+fn a_restart_is_a_finding_only_if_it_repeats_records() {
+    let cases: [(_, _, &[&str]); 4] = [
+        (Some(5), 5, &[]),
+        (None, 0, &["starts_over"]),
+        (Some(5), 0, &["ignores_commits"]),
+        (Some(4), 4, &["commits_one_short"]),
+    ];
+    for (committed, start, causes) in cases {
+        group_scenario(async move |sim, mut admin| {
+            let mut first = Member::start(&sim, &["orders"], &[0, 0]).await;
+            if let Some(offset) = committed {
+                first.commit(0, offset).await;
+                first.commit(1, offset).await;
+            }
+            first.leave(None).await;
+            let mut second = Member::start(&sim, &["orders"], &[start, start]).await;
+            second.run(&sim, 15, &[5, 5]).await;
+            expect(&mut admin, "WHY", causes).await;
+        });
+    }
+}
+
+#[test]
+fn the_answer_says_what_its_limits_leave_out() {
+    scenario("partitions=1", async |sim, mut admin| {
+        admin.must("PUT t x").await;
+        for group in 0..1000 {
+            admin.must(&format!("COMMIT g{group} t 1")).await;
+        }
+        for topic in 1..20 {
+            admin.must(&format!("PUT t{topic} x")).await;
+        }
+        assert!(expect(&mut admin, "WHY", &[]).await["omitted"].is_null());
+        sim.sleep(1000).await;
+        for line in ["COMMIT last t 1", "PUT t20 x", "CREATE idle"] {
+            admin.must(line).await;
+        }
+        let answer = expect(&mut admin, "WHY", &[]).await;
+        assert_eq!(
+            answer["summary"],
+            "Nothing unusual in 1000 groups and 20 topics."
+        );
+        let omitted = answer["omitted"].as_str().unwrap();
+        for words in ["all but the 1000", "1 idle topic", "1 topic beyond"] {
+            assert!(omitted.contains(words), "{omitted}");
+        }
+    });
+}
+
+#[test]
+fn readers_without_a_group_are_named_while_they_share_a_partition() {
+    scenario("partitions=1", async |sim, mut admin| {
+        admin.must("PUT t x").await;
+        let (mut one, mut other) = (sim.connect("one").await, sim.connect("other").await);
+        one.fetch("t", 0, 0, 0).await.unwrap();
+        expect(&mut admin, "WHY", &[]).await;
+        other.fetch("t", 0, 0, 0).await.unwrap();
+        expect(&mut admin, "WHY", &["workers_without_group"]).await;
+        other.close().await;
+        sim.sleep(1000).await;
+        expect(&mut admin, "WHY", &[]).await;
+    });
+}
+
+#[test]
+fn records_sent_twice_are_a_finding_but_recurring_values_are_not() {
+    scenario("partitions=1", async |sim, mut admin| {
+        for _ in 0..2 {
+            put_keys(&mut admin, "online").await;
+            sim.sleep(1000).await;
+        }
+        expect(&mut admin, "WHY", &[]).await;
+        for _ in 0..2 {
+            produce(&sim, 0, &numbered(&sim, 500)).await;
+            sim.sleep(1000).await;
+        }
+        expect(&mut admin, "WHY", &["repeated_records"]).await;
+    });
+}
+
+#[test]
+fn records_that_outlive_their_retention_are_named_with_the_reason() {
+    for (options, cause) in [
+        ("retention.ms=60000", "beyond_retention"),
+        (
+            "retention.ms=60000 cleanup.policy=compact",
+            "ignored_setting",
+        ),
+    ] {
+        scenario(options, async move |sim, mut admin| {
+            for value in ["first", "second"] {
+                put(&mut admin, "t", "key", value).await;
+                expect(&mut admin, "WHY", &[]).await;
+                sim.sleep(40_000).await;
+            }
+            expect(&mut admin, "WHY", &[cause]).await;
+        });
+    }
+}
