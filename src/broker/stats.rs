@@ -111,6 +111,7 @@ impl<F: Fs> Broker<F> {
 
     /// Takes note of how long a turn of the loop took: so long the broker had the requests that the turn answered. The time that a request waited for
     /// records does not count.
+    #[inline]
     pub fn note_turn(&mut self, took: Duration) {
         let stats = &mut self.store.stats;
         stats.turn_times.note(took, 1);

@@ -151,6 +151,7 @@ impl<F: Fs> Broker<F> {
 
     /// A connection whose parked request or tail can go on: records came, its time is over, its topic was deleted. A connection is named once
     /// for each such change, in slices: the caller goes on with the next turn where a budget ends.
+    #[inline]
     pub fn next_ready(&mut self, now: Now) -> Option<ConnectionId> {
         // What came since the turn began is not read yet, and may be a heartbeat.
         if self
@@ -175,6 +176,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Passes the answers to joins and syncs to the sessions that wait for them.
+    #[inline]
     pub(crate) fn wake_members(&mut self) {
         if !self.groups.classic.has_answers() {
             return;
@@ -239,6 +241,7 @@ impl<F: Fs> Broker<F> {
     /// When [`Broker::flush`], [`Broker::next_ready`] or [`Broker::tick`] wants to be called at the latest, by the monotonic clock: zero for
     /// at once, `None` for no hurry.
     #[must_use]
+    #[inline]
     pub fn next_deadline(&self) -> Option<Duration> {
         let store = &self.store;
         if store.ownership.is_refused() {

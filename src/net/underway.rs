@@ -136,6 +136,7 @@ impl Underway {
     }
 
     /// Ends lingering connections whose peer's machine has everything, and those whose peer answers nothing. Returns whether a lingering peer took something.
+    #[inline]
     pub(super) fn end(
         &mut self,
         table: &mut Table<impl Fs, impl Transport>,

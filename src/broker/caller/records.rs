@@ -143,6 +143,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.
+    #[inline]
     pub(crate) fn start_fetch(
         &mut self,
         mut changes: SmallList<(usize, Option<FetchPart>)>,

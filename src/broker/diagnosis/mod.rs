@@ -217,6 +217,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Adds the members that have joined or left to the evidence.
+    #[inline]
     pub(super) fn note_member_events(&mut self, now: Duration) {
         for event in self.groups.take_events() {
             self.history.note_member_event(&event.group);

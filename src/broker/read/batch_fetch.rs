@@ -182,12 +182,14 @@ impl Fetches {
     }
 
     /// Takes a fetch out to work on it. [`Self::keep`] or [`Self::discard`] must follow.
+    #[inline]
     pub(super) fn take(&mut self, connection: ConnectionId) -> Option<Box<BatchFetch>> {
         let fetch = self.by_connection.remove(&connection)?;
         self.slots -= fetch.slots.len();
         Some(fetch)
     }
 
+    #[inline]
     pub(super) fn keep(&mut self, fetch: Box<BatchFetch>) {
         self.slots += fetch.slots.len();
         self.by_connection.insert(fetch.connection, fetch);

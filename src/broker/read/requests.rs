@@ -104,10 +104,22 @@ impl<F: Fs> Store<F> {
     }
 
     /// The partition, with its write buffer written out, because lookups read the files.
+    #[inline]
     pub(in crate::broker) fn written(
         &mut self,
         key: PartitionKey,
     ) -> Result<&mut Partition<F>, RequestError> {
+        let is_ready = |found: &Partition<F>| found.unflushed.is_none() && !found.log.is_offline();
+        if !self.partitions.get(key).is_some_and(is_ready) {
+            self.write_for_reader(key)?;
+        }
+        self.partitions
+            .get_mut(key)
+            .ok_or_else(errors::topic_is_gone)
+    }
+
+    #[inline(never)]
+    fn write_for_reader(&mut self, key: PartitionKey) -> Result<(), RequestError> {
         match self.partitions.get_mut(key) {
             None => return Err(errors::topic_is_gone()),
             Some(partition) if partition.log.is_offline() => {
@@ -125,9 +137,7 @@ impl<F: Fs> Store<F> {
             }
             Some(_) => {}
         }
-        self.partitions
-            .get_mut(key)
-            .ok_or_else(errors::topic_is_gone)
+        Ok(())
     }
 
     /// The answer to an error of the engine. Damage is counted.
@@ -327,6 +337,7 @@ impl<F: Fs> Store<F> {
         }))
     }
 
+    #[inline]
     pub(in crate::broker) fn check_range(
         &mut self,
         key: PartitionKey,

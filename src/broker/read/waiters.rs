@@ -79,6 +79,7 @@ pub(in crate::broker) struct Waiter {
 
 impl Waiter {
     /// What it waits for, each beside its place in a tail.
+    #[inline]
     fn keys(&self) -> Vec<(PartitionKey, usize)> {
         match &self.wait {
             Wait::Parked(Parked::Read { at, .. } | Parked::Fetch { at, .. }) => vec![(at.key, 0)],
@@ -421,6 +422,7 @@ impl Waiters {
     }
 
     /// A connection that can go on or whose time is over.
+    #[inline]
     pub(in crate::broker) fn next_ready(&mut self, mono: Duration) -> Option<ConnectionId> {
         if !self.retrying.is_empty() && self.retry_at <= mono {
             for connection in std::mem::take(&mut self.retrying) {
@@ -442,6 +444,7 @@ impl Waiters {
         self.next_woken()
     }
 
+    #[inline]
     fn next_woken(&mut self) -> Option<ConnectionId> {
         loop {
             let (key, last) = match self.begun.take() {

@@ -95,6 +95,7 @@ impl Logins {
         self.interval.map(|(end, _)| end)
     }
 
+    #[inline]
     pub(super) fn tick(&mut self, now: Duration) {
         self.now = now;
         if let Some((_, failures)) = self.interval.take_if(|(end, _)| *end <= now) {

@@ -172,6 +172,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The next connection whose pause is over.
+    #[inline]
     pub(crate) fn next_unpaused(&mut self, now: Now) -> Option<ConnectionId> {
         let security = &mut self.security;
         security.logins.tick(now.mono);

@@ -235,6 +235,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Shows readers the records that the policy allows, and wakes the readers that wait for them.
+    #[inline]
     pub(in crate::broker) fn publish(&mut self, key: PartitionKey) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;

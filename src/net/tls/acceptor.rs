@@ -63,6 +63,7 @@ impl Acceptor {
     }
 
     /// Runs before the turn's handshakes, so that none gets an expired certificate that can be renewed.
+    #[inline]
     pub(in crate::net) fn check_expiry<F: Fs>(&mut self, broker: &mut Broker<F>, now: Now) {
         if let Some(files) = &self.files
             && let Some(validity) = self.expiry.check(&mut files.borrow_mut(), now)
@@ -94,6 +95,7 @@ impl Acceptor {
         connection.session.set_needs_tls(needs_tls);
     }
 
+    #[inline]
     pub(in crate::net) fn next_deadline(&self) -> Option<Duration> {
         let handshake = self.deadlines.front().map(|(deadline, _)| *deadline);
         let expiry = self
@@ -104,6 +106,7 @@ impl Acceptor {
     }
 
     /// Resets the turn's budget, and closes connections whose handshake has timed out.
+    #[inline]
     pub(in crate::net) fn begin_turn(
         &mut self,
         table: &mut Table<impl Fs, impl Transport>,
@@ -125,6 +128,7 @@ impl Acceptor {
     }
 
     /// Runs [`Connection::input`], unless that could exceed the turn's handshake steps; the connection then stays ready.
+    #[inline]
     pub(in crate::net) fn input<F: Fs>(
         &mut self,
         connection: &mut Connection<F, impl Transport>,

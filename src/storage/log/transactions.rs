@@ -14,6 +14,7 @@ use crate::storage::names::{TXN_INDEX, segment_file};
 
 impl<F: Fs> Log<F> {
     /// The first offset of the oldest transaction that is open or in doubt, or the high watermark if there is none. Never below the log start.
+    #[inline]
     pub(crate) fn last_stable_offset(&self) -> i64 {
         let end = self
             .in_doubt()
@@ -24,12 +25,14 @@ impl<F: Fs> Log<F> {
 
     /// The untrimmed offsets with transactions whose outcome damage has destroyed. While there are
     /// any, no producer snapshot is written: it would pass for proof of an outcome.
+    #[inline]
     pub(crate) fn in_doubt(&self) -> Option<Range<i64>> {
         let offsets = self.producers.transactions.in_doubt.as_ref()?;
         (self.earliest < offsets.end).then(|| offsets.start.max(self.earliest)..offsets.end)
     }
 
     /// The offset at which a reader with this isolation level stops.
+    #[inline]
     pub(crate) fn read_end(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::Committed => self.last_stable_offset(),

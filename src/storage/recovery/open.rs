@@ -109,6 +109,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Whether this is a placeholder from [`Log::offline`], whose offsets are only lower bounds.
+    #[inline]
     pub(crate) fn is_offline(&self) -> bool {
         matches!(self.availability(), Availability::Offline { .. })
     }
