@@ -7,7 +7,7 @@ use std::{io, slice};
 use crate::api::quoted;
 
 use super::{Change, Policy};
-use crate::auth::credential::{Credential, Mechanism};
+use crate::auth::credential::{Credential, Mechanism, SALT_BYTES};
 use crate::auth::rights::Named;
 use crate::auth::settings::{AccessSettings, Login};
 
@@ -58,6 +58,16 @@ pub(crate) struct ScriptPassword {
 impl ScriptPassword {
     fn is_same(&self, other: &Self) -> bool {
         self.mechanism == other.mechanism && self.credentials == other.credentials
+    }
+
+    /// The salt of the credential that a late command stores for this password, which links the
+    /// two. Any client can see a salt, so it depends on the policy's secret.
+    fn stored_salt(&self, secret: &str) -> Vec<u8> {
+        let keys = self.credentials.iter().flat_map(|it| &it.stored_key);
+        let message: Vec<u8> = b"script ".iter().chain(keys).copied().collect();
+        let mut salt = self.mechanism.hmac(secret.as_bytes(), &message);
+        salt.truncate(SALT_BYTES);
+        salt
     }
 
     fn salts(&self) -> impl Iterator<Item = &Vec<u8>> {
@@ -116,8 +126,8 @@ impl Script {
 /// What becomes of a password that a script gives to a running broker.
 #[derive(Debug)]
 pub(crate) enum LatePassword {
-    /// Store it, together with this change.
-    New(Change),
+    /// These changes store it.
+    New(Vec<Change>),
     Unchanged,
     Revoked,
 }
@@ -128,6 +138,7 @@ impl Script {
         &mut self,
         (user, password): (&str, &str),
         mechanism: Mechanism,
+        iterations: u32,
         stored: &Policy,
     ) -> io::Result<LatePassword> {
         let new = self.add(
@@ -150,12 +161,18 @@ impl Script {
         Ok(if is_repeated && is_valid(mechanism) {
             LatePassword::Unchanged
         } else if given_for.into_iter().all(is_valid) {
-            // The stored credential takes its place, so deleting that one leaves nothing valid.
-            LatePassword::New(Change::RecordScriptPassword(ScriptPassword {
-                command: None,
-                revocation: Some(Revocation::Replaced),
-                ..new
-            }))
+            let salt = new.stored_salt(&stored.secret);
+            let salted = mechanism.salt_password(password.as_bytes(), &salt, iterations);
+            let credential = Credential::from_salted(mechanism, iterations, &salt, &salted);
+            LatePassword::New(vec![
+                Change::SetCredential(user.to_owned(), credential),
+                // The credential takes its place, so deleting that leaves nothing valid.
+                Change::RecordScriptPassword(ScriptPassword {
+                    command: None,
+                    revocation: Some(Revocation::Replaced),
+                    ..new
+                }),
+            ])
         } else {
             LatePassword::Revoked
         })
@@ -307,8 +324,35 @@ impl Policy {
                 ));
                 continue;
             }
+            if self.settings.rights.is_some() {
+                for password in &given {
+                    self.replace_late_password(password);
+                }
+            }
             self.apply_script_to(&name, &given);
         }
+    }
+
+    /// A command that runs beside the start is late at some starts and early at others. Removes
+    /// what it stored when it was late, if it now gives the same password or a new one.
+    fn replace_late_password(&mut self, new: &ScriptPassword) -> Option<()> {
+        let history = self.history.get_mut(&new.user)?;
+        let user = self.users.get_mut(&*new.user)?;
+        let salt = &user.credentials.get(&new.mechanism)?.salt;
+        let is_stored = |it: &ScriptPassword| it.stored_salt(&self.secret) == *salt;
+        let is_unchanged = is_stored(new);
+        if is_unchanged
+            || history.script.iter().any(is_stored) && history.revocation_of(new).is_none()
+        {
+            history.revoke(new.mechanism, Revocation::Replaced);
+            user.remove_credential(new.mechanism);
+            history
+                .script
+                .iter_mut()
+                .find(|it| it.is_same(new))?
+                .revocation = None;
+        }
+        Some(())
     }
 
     /// An edit of the script is newer than what `kafka-configs` stored, and so replaces that too.

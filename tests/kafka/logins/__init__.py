@@ -66,7 +66,9 @@ class Sequences:
         return PLAIN + "".join(f' user_{user.name}="{user.plain}"' for user in self.users if user.plain) + ";"
 
     def edit_script(self, user):
-        if self.script[user] and self.chance(0.4):
+        if user in self.late_script and self.chance(0.5):
+            self.script[user] = self.late_script[user]
+        elif self.script[user] and self.chance(0.4):
             self.script[user] = self.random.choice(self.earlier_scripts[user])
         elif self.script[user] and self.chance(0.3):
             other = dict(zip(MECHANISMS, reversed(MECHANISMS), strict=True))

@@ -88,6 +88,14 @@ class User:
 
     def run_script(self, script, has_own_rules):
         """For a script that names any user; `script` has the passwords of this one."""
+        for mechanism, password in script.items():
+            stored = self.stored.get(mechanism)
+            is_new = all(password != revoked for _, revoked in self.revoked_script)
+            is_from_late_command = stored and (mechanism, stored) in self.revoked_script
+            if is_from_late_command and (password == stored or is_new) and not has_own_rules:
+                self.delete(mechanism)
+                self.revoked_script.pop((mechanism, password), None)
+                self.script[mechanism] = password
         is_dropped = self.script and not script
         affected = [mechanism for mechanism in sorted(self.stored) if is_dropped or mechanism in self.script]
         for mechanism in affected:
@@ -104,9 +112,11 @@ class User:
         self.is_sample_ignored |= bool(script)
 
     def run_script_late(self, script):
-        """For a command beside the running broker, which is either new or an unchanged repetition."""
+        """For a command beside the running broker."""
         for mechanism, password in script.items():
-            if (mechanism, password) not in self.revoked_script and password != self.script.get(mechanism):
+            given_for = [each for each in MECHANISMS if (each, password) in self.revoked_script or password == self.script.get(each)]
+            are_valid = all(self.stored.get(each, (each, password) not in self.revoked_script and password) == password for each in given_for)
+            if mechanism not in given_for and are_valid:
                 self.set(mechanism, password)
                 self.revoked_script[mechanism, password] = self.is_sample_ignored = True
 

@@ -4,9 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::api::quoted;
-use crate::auth::{
-    self, Credential, LatePassword, Mechanism, Named, Script, ScriptCommand, random_text,
-};
+use crate::auth::{self, LatePassword, Mechanism, Named, Script, ScriptCommand, random_text};
 use crate::broker::policy_store;
 use crate::cli::failure::{Failure, failed};
 use crate::cli::launch::container::running_directory;
@@ -138,19 +136,10 @@ impl<'a> Passwords<'a> {
         let policy = policy_store::load(&DiskFs, directory).map_err(failed)?;
         let (mut script, mut changes, mut accepts_all) = (Script::default(), Vec::new(), true);
         for option in &self.added {
-            let late = script.add_late((self.user, option.password), option.mechanism, &policy);
+            let login = (self.user, option.password);
+            let late = script.add_late(login, option.mechanism, option.iterations, &policy);
             match late.map_err(failed)? {
-                LatePassword::New(record) => {
-                    let (salt, salted) = salted(option)?;
-                    let credential = Credential::from_salted(
-                        option.mechanism,
-                        option.iterations,
-                        &salt,
-                        &salted,
-                    );
-                    let set = auth::Change::SetCredential(self.user.to_owned(), credential);
-                    changes.extend([set, record]);
-                }
+                LatePassword::New(new) => changes.extend(new),
                 LatePassword::Unchanged => {}
                 LatePassword::Revoked => {
                     accepts_all = false;
