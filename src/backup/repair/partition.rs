@@ -14,7 +14,7 @@ use crate::dump::directory::problem::{Loss, Problem, Rebuild, Remedy};
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Cleaned, TopicFile, first_segment, partition_dir_name};
-use crate::storage::names::{PRODUCERS, segment_file};
+use crate::storage::names::segment_file;
 use crate::storage::recovery::repair::{PartitionPlan, apply, finish_interrupted, plan, survey};
 use crate::storage::segment::log_end::LogEnd;
 
@@ -131,12 +131,6 @@ impl<'a> Partition<'a> {
             Rebuild::LostMark(base) => Cleaned::store_lost(&DiskFs, checkpoints, dir, *base, None),
         };
         written.map_err(io::Error::other)
-    }
-
-    /// Precedes restoring batches that the snapshot may lack. The next startup replays the log.
-    pub(super) fn remove_producer_snapshot(&self) -> io::Result<()> {
-        self.repair.remove(&self.dir.join(PRODUCERS))?;
-        DiskFs.sync_dir(&self.dir).map_err(at(&self.dir))
     }
 
     fn restamp(&self, base: i64, batches: &[(u64, i32)]) -> io::Result<()> {

@@ -22,7 +22,8 @@ use crate::fs::disk::DiskFs;
 use crate::fs::{Fs, OpenMode, ReadAt, free_name};
 use crate::storage::OffsetRow;
 use crate::storage::data_dir::{Cleaned, first_segment};
-use crate::storage::names::segment_file;
+use crate::storage::names::{PRODUCERS, segment_file};
+use crate::storage::recovery::txn_audit::has_complete_snapshot;
 
 /// A patch can reveal a loss that the damage has hidden, so the check and the patches are repeated.
 const ROUNDS_MAX: usize = 5;
@@ -115,11 +116,21 @@ fn conclude(
             .unrepaired
             .extend(outcome.refused.into_iter().map(|(_, text)| text));
     }
+    // These logs are whole. The snapshot of an earlier release may hold guessed outcomes.
+    for (name, _) in outcomes.iter().filter(|(_, outcome)| outcome.has_producers) {
+        remove_snapshot(repair, &repair.root.join(name))?;
+    }
     if !report.unrepaired.is_empty() {
         let advice = "try another backup, or give these records up by a repair without --from";
         report.unrepaired.push(advice.to_owned());
     }
     Ok(())
+}
+
+/// Has the next startup rebuild a partition's producer state from its log.
+fn remove_snapshot(repair: &Repair<'_>, dir: &Path) -> io::Result<()> {
+    repair.remove(&dir.join(PRODUCERS))?;
+    DiskFs.sync_dir(dir).map_err(at(dir))
 }
 
 /// What has become of the losses of a partition.
@@ -129,6 +140,8 @@ struct Outcome {
     restored: Option<(String, i64)>,
     /// The first offset and the explanation of each hole that the last round has left.
     refused: Vec<(i64, String)>,
+    /// Whether batches with a producer id were installed.
+    has_producers: bool,
 }
 
 struct Source<'a> {
@@ -292,7 +305,7 @@ impl Patch<'_> {
                 lines.push(self.quarantine(&segment, &splices)?);
             }
             if splices.iter().any(|splice| splice.has_producers) {
-                self.partition.remove_producer_snapshot()?;
+                self.prepare_for_producers(length.is_none())?;
             }
             if has_grown {
                 let is_still_short = next_offset < segment.end_offset;
@@ -303,6 +316,18 @@ impl Patch<'_> {
         }
         self.record(&splices, &lines)?;
         Ok(has_grown.then_some(next_offset))
+    }
+
+    /// Removes a producer snapshot that may lack the batches about to be installed. A complete one
+    /// stays for now, because it proves the outcomes of transactions in the remaining damage.
+    fn prepare_for_producers(&mut self, is_segment_missing: bool) -> io::Result<()> {
+        self.outcome.has_producers = true;
+        let dir = &self.partition.dir;
+        // A replay does not notice every missing segment.
+        if is_segment_missing || !has_complete_snapshot(&DiskFs, dir) {
+            remove_snapshot(self.repair, dir)?;
+        }
+        Ok(())
     }
 
     /// Keeps `cleaned` true, so that neither a loss passes for a gap of compaction nor the reverse.

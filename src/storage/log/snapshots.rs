@@ -270,6 +270,9 @@ impl<F: Fs> Log<F> {
 
     /// Writes a snapshot at once. The whole log is durable.
     fn write_snapshot(&mut self) -> Result<(), Error> {
+        if self.in_doubt().is_some() {
+            return Ok(());
+        }
         self.snapshots.supersede();
         let end = self.marks.next();
         let written = write(&self.context.fs, &self.dir, &self.snapshot(end));
@@ -307,7 +310,7 @@ impl<F: Fs> Log<F> {
         if is_staged && is_synced && fs.rename(&temporary(dir), &dir.join(PRODUCERS)).is_ok() {
             return;
         }
-        if (self.snapshots.supersede() || is_staged) && self.in_doubt().is_none() {
+        if self.snapshots.supersede() || is_staged {
             // The failure is logged, and only makes the next startup read more.
             drop(self.write_snapshot());
         }

@@ -193,6 +193,7 @@ impl<F: Fs> Log<F> {
                     let (head, batch) = match found {
                         Ok(batch) => batch,
                         Err(bad) => {
+                            transactions.skipped = Some(bad.offset);
                             if !transactions.open().is_empty() {
                                 damaged.push(bad);
                                 log.restore_markers(transactions, base, &bad, &mut audited)?;
@@ -339,6 +340,7 @@ impl<F: Fs> Log<F> {
             }
             Ok(()) => {
                 index.replace_pages(replayed.indexes.remove(&base).unwrap_or_default());
+                transactions.skipped = transactions.skipped.or(replayed.skipped);
                 transactions.due.push(base);
                 if self.health.may_change_files() {
                     transactions.write_indexes(&self.context, &self.dir);
@@ -389,6 +391,7 @@ impl<F: Fs> Log<F> {
                 let (head, batch) = match found {
                     Ok(batch) => batch,
                     Err(bad) if bad.offset >= end || replayed.open().is_empty() => {
+                        replayed.skipped = Some(bad.offset);
                         return Ok(ControlFlow::Continue(()));
                     }
                     // It may have been an abort marker.
@@ -418,8 +421,8 @@ impl<F: Fs> Log<F> {
     }
 
     /// Calls `show` for a segment's batches and lost offsets, from an offset until it breaks. Returns
-    /// the bytes of these batches. Damage can hide a segment's format, so other formats are read too
-    /// if the caller `has_open` transactions.
+    /// the bytes of these batches. A segment of another format is read only if damage hides its
+    /// format, or if the caller `has_open` transactions.
     fn each_batch(
         &self,
         view: &View<'_, F>,
@@ -429,7 +432,10 @@ impl<F: Fs> Log<F> {
         mut show: impl FnMut(Result<(&BatchHead, &[u8]), Stretch>) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<u64> {
         let bounds = view.bounds;
-        if bounds.layout != Layout::V3 && !has_open {
+        if bounds.layout != Layout::V3
+            && !has_open
+            && bounds.good_head(window, 0, bounds.base)?.is_ok()
+        {
             return Ok(0);
         }
         let (mut walk, mut bytes) = (Walk::before(bounds, window, view.index, from)?, 0);

@@ -16,7 +16,7 @@ use crate::ordered::SharedSort;
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::Aborted;
 use crate::storage::data_dir::cleaned_end;
-use crate::storage::log::producers::transactions::OpenTxn;
+use crate::storage::log::producers::transactions::{OpenTxn, Transactions};
 use crate::storage::log::producers::{Producers, SNAPSHOT_BYTES_MAX};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, log_sizes, segment_file, txn_index_base};
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
@@ -161,6 +161,20 @@ pub(crate) fn audit<F: Fs>(fs: &F, dir: &Path, end: i64, has_damage: bool) -> io
     Ok(scan.finish())
 }
 
+/// Whether the producer snapshot has transactions, and has seen every batch below its offset.
+#[cfg(feature = "cli")]
+pub(crate) fn has_complete_snapshot<F: Fs>(fs: &F, dir: &Path) -> bool {
+    read_snapshot(fs, dir).is_some_and(|(_, transactions)| transactions.skipped.is_none())
+}
+
+/// The offset and the transactions of the producer snapshot, if it has any.
+fn read_snapshot<F: Fs>(fs: &F, dir: &Path) -> Option<(i64, Transactions)> {
+    let text = read_file(fs, &dir.join(PRODUCERS), SNAPSHOT_BYTES_MAX).ok()?;
+    let (end, producers) = Producers::parse(&String::from_utf8_lossy(&text)).ok()?;
+    let transactions = producers.transactions;
+    transactions.is_used.then_some((end, transactions))
+}
+
 /// Finds the marker of a producer that has the same CRC as the damaged bytes, or the same bytes after the CRC. A header holds the timestamp twice, so
 /// only eight markers are possible.
 fn identify_marker(damaged: &[u8], producer: ProducerEpoch) -> Option<(BatchHead, TxnOutcome)> {
@@ -192,11 +206,7 @@ fn is_data_batch(head: &BatchHead, bad: &Stretch) -> bool {
 impl Scan {
     fn load<F: Fs>(&mut self, fs: &F, dir: &Path, indexes: &[i64]) {
         let read = |base| read_file(fs, &segment_file(dir, base, TXN_INDEX), BATCH_BYTES_MAX).ok();
-        let text = read_file(fs, &dir.join(PRODUCERS), SNAPSHOT_BYTES_MAX).unwrap_or_default();
-        if let Ok((end, mut producers)) = Producers::parse(&String::from_utf8_lossy(&text))
-            && producers.transactions.is_used
-        {
-            let transactions = &mut producers.transactions;
+        if let Some((end, mut transactions)) = read_snapshot(fs, dir) {
             self.floor = transactions.floor();
             let open = |base| {
                 fs.open(&segment_file(dir, base, TXN_INDEX), OpenMode::Read)

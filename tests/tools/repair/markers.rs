@@ -90,3 +90,18 @@ fn an_unfinished_repair_exposes_no_aborted_record_that_it_has_restored() {
     repair_from(1, &dir, &backup);
     assert_eq!(read(&dir, 0), "pCCpp");
 }
+
+#[test]
+fn a_partial_repair_keeps_the_proof_of_a_newer_commit() {
+    let (dir, backup) = orders("");
+    session(&dir, |client| {
+        transact(client, "orders", 6..7, "COMMIT");
+        put(client, "orders", 7..8, "newer");
+    });
+    let end = fs::read(dir.log(0)).unwrap().len() - BATCH;
+    zero(&dir.log(0), end - MARKER..end);
+    zero(&dir.log(0), BATCH..2 * BATCH);
+    repair_from(1, &dir, &backup);
+    expect(0, &["repair", str(&dir.data), "--yes"]);
+    assert_eq!(read(&dir, 0), "pCCppCn");
+}

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! txn floor 0                   aborts below this offset have no records left
+//! txn skipped 1200              a replay has skipped damage at this offset
 //! txn open 4000 3 1230          producer id, epoch, first offset
 //! txn index 0 1240 2 77113      segment, its last transactional offset, entries, their CRC-32C
 //! ```
@@ -72,6 +73,8 @@ pub(in crate::storage) struct Transactions {
     unstable: BTreeSet<i64>,
     /// Spans the batches whose outcome damage has destroyed. Each startup finds them again.
     pub(in crate::storage) in_doubt: Option<Range<i64>>,
+    /// Damage that a replay has skipped. This state may lack the batches that a repair restores.
+    pub(in crate::storage) skipped: Option<i64>,
     /// Marker offset and first offset of transactions whose marker readers cannot see yet.
     unpublished: VecDeque<(i64, i64)>,
     pub(in crate::storage) indexes: BTreeMap<i64, TxnIndex>,
@@ -226,10 +229,13 @@ impl Transactions {
 
     /// Appends the lines of the snapshot.
     pub(super) fn write_lines(&self, text: &mut String) {
+        // Writing to a String cannot fail.
+        if let Some(offset) = self.skipped {
+            let _ = writeln!(text, "txn skipped {offset}");
+        }
         if !self.is_used {
             return;
         }
-        // Writing to a String cannot fail.
         let _ = writeln!(text, "txn floor {}", self.floor);
         for (id, open) in &self.open {
             let _ = writeln!(
@@ -253,6 +259,7 @@ impl Transactions {
         let numbers: Option<Vec<i64>> = rest.split(' ').map(|word| word.parse().ok()).collect();
         match (kind, numbers?.as_slice()) {
             ("floor", &[floor]) => (self.is_used, self.floor) = (true, floor),
+            ("skipped", &[offset]) => self.skipped = Some(offset),
             ("open", &[id, epoch, first]) => {
                 let epoch = epoch.try_into().ok()?;
                 self.begin(ProducerEpoch { id, epoch }, first);
