@@ -4,9 +4,11 @@ use super::Caller;
 use crate::api::{FetchPart, GroupFault, RequestError, Target, quoted};
 use crate::auth::Operation::Read;
 use crate::auth::Resource::{Group, Topic};
+use crate::auth::quota::metered_id;
 use crate::broker::refusals::{RefusalKind, Subject};
 use crate::broker::rollback::hash;
 use crate::fs::Fs;
+use crate::murmur2::murmur2;
 use crate::storage::data_dir::rollback::ClientRole;
 
 impl<F: Fs> Caller<'_, F> {
@@ -64,11 +66,10 @@ impl<F: Fs> Caller<'_, F> {
         let subscribes = store.evicted_group(group).is_some()
             || self.general().groups.group_view(group.as_bytes()).is_some();
         // The members of a group that the directory lacks may not have returned yet.
-        let may_subscribe = committed.is_none() && Some(offset) > log.rollback_offset();
-        if !subscribes && !may_subscribe {
+        if !subscribes && committed.is_some() {
             return Ok(());
         }
-        let is_beyond_end = subscribes && offset > log.log_end_offset();
+        let is_beyond_end = offset > log.log_end_offset();
         let application = self.application_key(group);
         let store = &mut self.own_state().store;
         if transactional_id.is_none_or(|id| store.refuse_producer(id, application, subscribes))
@@ -99,9 +100,32 @@ impl<F: Fs> Caller<'_, F> {
         if is_member {
             store.note_rejoin(group, now);
             if store.is_rejoining(Some(group)) {
-                uncommitted.for_each(|place| store.begin_reset(client, place, now));
+                let places = self.subscribed_by_caller(group, uncommitted.collect());
+                self.own_state().store.begin_resets(client, &places, now);
             }
         }
+    }
+
+    /// Monitors also fetch a group's offsets, and must get the true ends of the logs.
+    fn subscribed_by_caller<'t>(
+        &self,
+        group: &str,
+        mut places: Vec<(&'t str, u32)>,
+    ) -> Vec<(&'t str, u32)> {
+        let view = self.general().groups.group_view(group.as_bytes());
+        if let Some(view) = view.filter(|_| !places.is_empty()) {
+            let mut ids = view
+                .members()
+                .into_iter()
+                .filter_map(|member| member.client);
+            let is_member = ids
+                .any(|id| Some(murmur2(metered_id(&id).as_bytes())) == self.identity().client_id);
+            let topics = view.subscribed();
+            places.retain(|(topic, _)| {
+                is_member && topics.as_ref().is_none_or(|topics| topics.contains(*topic))
+            });
+        }
+        places
     }
 
     /// Notes an authorized lookup of an offset. Returns an earlier offset to report as the latest.

@@ -46,23 +46,31 @@ impl<F: Fs> Store<F> {
         };
         if let Some(earlier) = earlier {
             next.groups = earlier.groups;
-            next.groups.retain(|_, group| {
-                !group.has_rejoined && self.context.idle_ms(group.time_ms) < WATCH_MS
-            });
-            if self.context.idle_ms(earlier.time_ms) < REJOIN_MS {
+            next.groups.retain(|_, group| self.expects_members(group));
+            for group in next.groups.values_mut() {
+                (group.has_rejoined, group.is_new) = (false, false);
+            }
+            if !next.groups.is_empty() || self.context.idle_ms(earlier.time_ms) < REJOIN_MS {
                 next.reset_epoch = earlier.reset_epoch;
             }
         }
         next
     }
 
+    fn expects_members(&self, group: &EvictedGroup) -> bool {
+        let limit_ms = if group.has_rejoined {
+            REJOIN_MS
+        } else {
+            WATCH_MS
+        };
+        self.context.idle_ms(group.time_ms) < limit_ms
+    }
+
     /// Whether members from before the rollback may still return. `None` is any unknown group.
     pub(in crate::broker) fn is_rejoining(&self, name: Option<&str>) -> bool {
         self.recent_rollback().is_some_and(|latest| {
             match name.and_then(|name| latest.groups.get(name)) {
-                Some(group) => {
-                    !group.has_rejoined || self.context.idle_ms(group.time_ms) < REJOIN_MS
-                }
+                Some(group) => self.expects_members(group),
                 None => self.context.idle_ms(latest.time_ms) < REJOIN_MS,
             }
         })
@@ -126,15 +134,19 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// Whether to refuse a transactional commit that names no member. With `needs_fetch`, one
-    /// refusal is not enough: the application must then fetch the group's offsets.
+    /// Whether to refuse a transactional commit that names no member. After the first refusal, the
+    /// application must fetch the group's offsets. If no member has shown within [`RECONNECT_MS`]
+    /// that the group `subscribes`, it may have no consumer that could.
     pub(in crate::broker) fn refuse_producer(
         &mut self,
         id: &str,
         application: u64,
-        needs_fetch: bool,
+        subscribes: bool,
     ) -> bool {
-        let Some(Rollback { producers, .. }) = &mut self.rollback.file.latest else {
+        let Some(Rollback {
+            producers, time_ms, ..
+        }) = &mut self.rollback.file.latest
+        else {
             return false;
         };
         let id = hash(id);
@@ -142,7 +154,8 @@ impl<F: Fs> Store<F> {
             .iter()
             .find(|it| (it.id, it.application) == (id, application))
         {
-            return needs_fetch && !known.has_fetched;
+            return !known.has_fetched
+                && (subscribes || self.context.idle_ms(*time_ms) < RECONNECT_MS);
         }
         if producers.len() < ENTRIES_MAX {
             producers.push(RefusedProducer {
@@ -200,10 +213,23 @@ impl<F: Fs> Store<F> {
     }
 
     /// A member has found no committed offset. Its next request, `ListOffsets`, names no group.
-    pub(in crate::broker) fn begin_reset(&mut self, client: u64, place: (&str, u32), now: Now) {
-        if self.partition_key(place.0, place.1).is_some()
-            && let Some(latest) = &mut self.rollback.file.latest
-            && latest.resets.len() < ENTRIES_MAX
+    pub(in crate::broker) fn begin_resets(
+        &mut self,
+        client: u64,
+        places: &[(&str, u32)],
+        now: Now,
+    ) {
+        let Some(latest) = &mut self.rollback.file.latest else {
+            return;
+        };
+        if latest.resets.len() + places.len() > ENTRIES_MAX {
+            latest
+                .resets
+                .retain(|_, reset| self.context.idle_ms(reset.time_ms) < RESET_MS);
+        }
+        for place in places
+            .iter()
+            .take(ENTRIES_MAX.saturating_sub(latest.resets.len()))
         {
             let reset = latest.resets.entry(hash((client, place))).or_default();
             reset.members += 1;

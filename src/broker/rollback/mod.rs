@@ -46,6 +46,8 @@ pub(super) struct RollbackState {
     /// Whether this start is a rollback that the file does not record yet.
     pub(super) is_unrecorded: bool,
     file: RollbackFile,
+    /// Replaces the previous run in the file once nothing is pending.
+    run: Option<UnsyncedRun>,
     is_dirty: bool,
     writes: u64,
     next_write: Duration,
@@ -92,7 +94,7 @@ impl<F: Fs> Store<F> {
         self.rollback.is_dirty = is_writable && (reason.is_some() || unsynced != file.unsynced);
         let epoch = file.latest.as_ref().map(|latest| latest.leader_epoch);
         self.context.rollback_epoch.set(epoch);
-        self.rollback.file = RollbackFile { unsynced, ..file };
+        (self.rollback.file, self.rollback.run) = (file, unsynced);
         Ok(())
     }
 
@@ -125,18 +127,24 @@ impl<F: Fs> Broker<F> {
             return Ok(());
         }
         self.store.check_owner(now).map_err(|error| error.message)?;
+        let mut synced = Ok(());
         if self.store.rollback.pending.is_some() {
-            self.store
+            synced = self
+                .store
                 .check_state_logs()
                 .and_then(|()| self.coordinator().sync_members(now))
                 .and_then(|()| self.coordinator().sync_transactions(now))
-                .map_err(|error| error.to_string())?;
-            // A later reload of the coordinators must not fence new producers.
-            self.store.rollback.pending = None;
+                .map_err(|error| error.to_string());
         }
         let state = &mut self.store.rollback;
+        if synced.is_ok() {
+            // A later reload of the coordinators must not fence new producers.
+            state.pending = None;
+            state.file.unsynced.clone_from(&state.run);
+        }
+        // A start that repeats this rollback must know where the new records began.
         let written = self.store.data_dir.write_rollback(&state.file);
-        written.map_err(|error| error.to_string())?;
+        synced.and(written.map_err(|error| error.to_string()))?;
         (state.is_dirty, state.is_unrecorded) = (false, false);
         Ok(())
     }

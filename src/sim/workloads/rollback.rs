@@ -406,9 +406,19 @@ fn a_transaction_that_names_no_member_must_return_to_the_committed_offsets() {
         assert_eq!(stage_after_kill("stale", GROUP, 7).await, EVICTED);
         assert_eq!(stage_after_kill("stale", GROUP, 3).await, Ok(()));
         assert_eq!(stage_after_kill("second", GROUP, 4).await, EVICTED);
-        // This group may have no consumer that could fetch its offsets.
-        assert_eq!(stage_after_kill("third", "unknown", 4).await, EVICTED);
-        assert_eq!(stage_after_kill("third", "unknown", 4).await, Ok(()));
+        for _ in 0..2 {
+            assert_eq!(stage_after_kill("third", "unknown", 4).await, EVICTED);
+        }
+        // This group has no consumer that could fetch its offsets.
+        sim.sleep(35_000).await;
+        assert_eq!(
+            stage(&mut sim.connect("app").await, "third", "unknown", 7).await,
+            EVICTED
+        );
+        assert_eq!(
+            stage(&mut sim.connect("app").await, "third", "unknown", 4).await,
+            Ok(())
+        );
         sim.sleep(310_000).await;
         let late = &mut sim.connect("late").await;
         assert_eq!(stage(late, "late", GROUP, 4).await, Ok(()));
@@ -441,7 +451,9 @@ fn a_group_that_lost_all_commits_resets_to_the_restored_end() {
     run(FsyncPolicy::Always, async |sim| {
         let app = &mut outlive_restore(&sim).await;
         assert_eq!(join(app, GROUP).await.unwrap().1, -1);
-        assert_eq!(latest_offset(&mut sim.connect("other").await).await, 6);
+        let monitor = &mut sim.connect("monitor").await;
+        committed(monitor, GROUP).await.unwrap();
+        assert_eq!(latest_offset(monitor).await, 6);
         assert_eq!([latest_offset(app).await, latest_offset(app).await], [2, 2]);
         app.fetch(TOPIC, 0, 2, 0).await.unwrap();
         assert_eq!(latest_offset(app).await, 6);

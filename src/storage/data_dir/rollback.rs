@@ -21,7 +21,7 @@ pub(crate) struct RollbackFile {
 }
 
 /// A run of the broker that acknowledges writes before it syncs them.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UnsyncedRun {
     pub(crate) boot_id: Option<String>,
     pub(crate) syncs_never: bool,

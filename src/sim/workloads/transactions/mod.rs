@@ -224,7 +224,7 @@ impl History {
             ErrorCode::INVALID_PRODUCER_ID_MAPPING,
             ErrorCode::INVALID_TXN_STATE,
         ];
-        // After a power cut, the first commit of a group without offsets is refused once.
+        // After a power cut, a group without offsets cannot commit at once.
         let is_doubted = *error == Error::Kafka(ErrorCode::UNKNOWN_MEMBER_ID)
             && self.sim.settings.borrow().fsync != FsyncPolicy::Always;
         if !is_doubted
@@ -318,6 +318,10 @@ impl History {
         }
         // No id is left unusable, whatever was lost.
         let mut producer = Producer::new(sim.pick(&IDS), true, TIMEOUT_MAX_MS);
+        // A group without an offset would have to wait after a power cut.
+        client
+            .must(&format!("COMMIT {} txn/0 0", producer.id))
+            .await;
         self.transact(&mut producer, Protocol::V2, TxnOutcome::Commit, 0)
             .await
             .unwrap();

@@ -86,6 +86,7 @@ fn only_a_crash_that_can_lose_part_of_a_transaction_fences_its_producer() {
             let text = &mut sim.connect("text").await;
             create_topics(text).await.unwrap();
             producer.init(client).await.unwrap();
+            text.must(&format!("COMMIT {} txn/0 0", IDS[0])).await;
             text.must("SYNC").await;
             producer.send(client, FIRST, "debit").await.unwrap();
             // The policy of the run that crashed decides, and a further restart changes nothing.
