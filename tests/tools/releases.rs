@@ -1,4 +1,4 @@
-//! The data directories, backups and container volumes that 0.5.0 and 0.6.0 wrote; see `make.py`
+//! The data directories, backups and container volumes that earlier releases wrote; see `make.py`
 //! beside them.
 
 use std::fs;
@@ -255,6 +255,17 @@ fn count_old_copies_on_days_7_and_8() -> Vec<usize> {
     }
     open_whole(&restore(&store.data).data, &["late", "restored"]).kill();
     counts
+}
+
+#[test]
+fn a_stored_rollback_still_protects_its_groups() {
+    let dir = fixture("rollback/data");
+    let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
+    let jobs = values(
+        &mut server.client(),
+        "TAKE evicted orders from=latest max=9",
+    );
+    assert_eq!(jobs, ["new"], "{}", server.log());
 }
 
 /// Starts the volume's broker, without the `--listen` of the harness.
