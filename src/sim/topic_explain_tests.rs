@@ -396,7 +396,10 @@ fn an_empty_dead_letter_topic_gets_no_warning() {
     scenario("partitions=1", async |_, mut admin| {
         assert_eq!(inspect(&mut admin).await["findings"][0]["warning"], true);
         let setting = crate::api::share::DEAD_LETTER_TOPIC;
-        admin.must(&format!("QUEUE jobs {setting}=t")).await;
+        admin
+            .listing(&format!("QUEUE jobs {setting}=t"))
+            .await
+            .unwrap();
         assert_eq!(inspect(&mut admin).await["findings"][0]["warning"], false);
     });
 }

@@ -55,7 +55,13 @@ impl Survey {
             [name] if self.is_named() => format!("topic {}", quoted(name)),
             topics => counted(topics.len(), "topic"),
         };
-        format!("{groups} and {topics}")
+        match (self.groups_found, self.topics.len()) {
+            (0, 0) => "the broker".to_owned(),
+            (0, _) => topics,
+            (_, 0) => groups,
+            _ if self.topic.is_some() && self.group.is_none() => format!("{topics} and {groups}"),
+            _ => format!("{groups} and {topics}"),
+        }
     }
 }
 

@@ -17,6 +17,8 @@ const STILL_REFUSED: Duration = Duration::from_mins(2);
 /// Fewer refusals of a command are a typing error, which its user has seen.
 const COMMAND_REFUSALS_MIN: u64 = 3;
 const FINDINGS_MAX: usize = 10;
+/// Of groups that have the same cause in the same topic.
+const ALIKE_MAX: usize = 3;
 /// Notes fill an answer up to so many entries.
 const NOTES_MAX: usize = 2;
 
@@ -83,6 +85,17 @@ impl Concern {
 
     pub(in crate::broker) fn of_refusal(refusal: &Refusal, now: Duration) -> Option<Self> {
         let subject = &refusal.subject;
+        // Kafka Streams looks for its internal topics before it creates them.
+        let is_of_streams = subject
+            .topic
+            .iter()
+            .any(|it| it.ends_with("-repartition") || it.ends_with("-changelog"));
+        if is_of_streams
+            && refusal.kind == RefusalKind::Missing
+            && is_within(Some(refusal.first.mono), STILL_REFUSED, now)
+        {
+            return None;
+        }
         let is_command = matches!(subject.protocol, "line" | "http")
             && refusal.kind != RefusalKind::Internal
             && refusal.count < COMMAND_REFUSALS_MIN;
@@ -133,6 +146,7 @@ impl Concern {
     fn repeats(&self, earlier: &Self) -> bool {
         let has_same_group = self.group.is_some() && self.group == earlier.group;
         match (self.cause, earlier.cause) {
+            _ if self.rank == Rank::Note && has_same_group => true,
             ("refused", "member_refused" | "not_authorized" | "member_timed_out")
             | ("member_lost", "member_timed_out" | "rebalance_loop") => has_same_group,
             ("refused", "refused") => self.text == earlier.text && self.topic == earlier.topic,
@@ -189,10 +203,15 @@ impl Answer {
                 continue;
             }
             let shown = answer.findings.len() + answer.notes.len();
+            let alike = answer
+                .findings
+                .iter()
+                .filter(|it| (it.cause, &it.topic) == (concern.cause, &concern.topic));
+            let is_frequent = concern.group.is_some() && alike.count() >= ALIKE_MAX;
             match concern.rank {
                 Rank::Note if shown < NOTES_MAX => answer.notes.push(concern),
                 Rank::Note => {}
-                _ if shown < FINDINGS_MAX => answer.findings.push(concern),
+                _ if shown < FINDINGS_MAX && !is_frequent => answer.findings.push(concern),
                 _ => further += 1,
             }
         }
@@ -201,7 +220,7 @@ impl Answer {
             count => format!("{} in {scope}.", counted(count, "finding")),
         };
         if further > 0 {
-            omitted.insert(0, format!("the last {}", counted(further, "finding")));
+            omitted.insert(0, counted(further, "further finding"));
         }
         answer.omitted =
             (!omitted.is_empty()).then(|| format!("Left out: {}.", omitted.join("; ")));

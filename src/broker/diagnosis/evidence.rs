@@ -81,6 +81,8 @@ pub(super) struct Trend {
     pub(super) consumed: u64,
     /// Whether the lag grew steadily, as opposed to in one burst.
     pub(super) is_growing: bool,
+    /// Whether far more arrived than was consumed between two rare commits, and still does.
+    pub(super) is_outpaced: bool,
     /// The lag that the interval between commits explains.
     pub(super) usual_lag: u64,
 }
@@ -120,6 +122,8 @@ pub(super) struct Evidence {
     /// Taken after progress or without lag, so that rare commits do not distort the rates.
     samples: VecDeque<Sample>,
     sampled_partitions: usize,
+    /// The sum of the ends at the last sample, and how much it had grown since the one before.
+    arrivals: (i128, u64),
     /// The sum of the committed offsets at the last sample, if there were any.
     sampled_commits: Option<i128>,
     jobs: VecDeque<JobCounts>,
@@ -269,6 +273,11 @@ impl Evidence {
         self.advances = advances.into_iter().rev().take(WAITS_MAX).collect();
     }
 
+    /// The records that arrive in this time, at the rate between the last two samples.
+    pub(super) fn arrivals_in(&self, time: Duration) -> u64 {
+        self.arrivals.1.saturating_mul(time.as_secs()) / SAMPLE_INTERVAL.as_secs()
+    }
+
     pub(super) fn reading_for(&self, now: Duration) -> Duration {
         now.saturating_sub(self.reading_since.unwrap_or(now))
     }
@@ -382,6 +391,8 @@ impl Evidence {
 
     fn note_progress(&mut self, sample: Sample, waited: Duration, partitions: usize) {
         let (now, before) = (sample.at, self.samples.back().map(|last| last.consumed));
+        let ends = sample.consumed + sample.lag;
+        self.arrivals = (ends, u64::try_from(ends - self.arrivals.0).unwrap_or(0));
         let is_same = std::mem::replace(&mut self.sampled_partitions, partitions) == partitions;
         if !is_same || before > Some(sample.consumed) {
             self.samples.clear();
@@ -447,10 +458,17 @@ impl Evidence {
             Duration::ZERO
         };
         let delay = wait.max(2 * SAMPLE_INTERVAL) + uncommitted;
+        let window = last.at.saturating_sub(from.at);
+        let is_outpaced = window >= PATIENCE / 2
+            && self.reading_since.is_some_and(|since| since <= from.at)
+            && self.members.last_join <= Some(from.at)
+            && 2 * produced.min(self.arrivals_in(window).into()) > 3 * consumed
+            && last.lag > i128::from(self.arrivals_in(2 * SAMPLE_INTERVAL));
         Some(Trend {
             produced: over(Duration::from_mins(1), produced),
             consumed: over(Duration::from_mins(1), consumed),
             is_growing,
+            is_outpaced,
             usual_lag: over(delay, usual),
         })
     }

@@ -409,6 +409,28 @@ impl<'a> Case<'a> {
         }
     }
 
+    /// A consumer that works without fetching or committing has no rate yet. But it is too slow
+    /// if more records have arrived in the meantime than it took on.
+    fn outgrown_batch(&self) -> Option<String> {
+        if !self.facts.heartbeats_show_progress
+            || self.facts.is_filtered
+            || self.partitions().any(|it| self.is_fetching(it))
+        {
+            return None;
+        }
+        let time = self.partitions().map(|it| self.stall(it)).max()?;
+        let batch: u64 = self.partitions().map(|it| self.evidence.backlog(it)).sum();
+        let arrived = self.unread.saturating_sub(batch);
+        let is_outgrown = arrived.min(self.evidence.arrivals_in(time)) > batch.max(TREND_LAG_MIN);
+        (time >= STALL_MIN && is_outgrown).then(|| {
+            format!(
+                "In {}, it has not finished {}, while {arrived} more arrived.",
+                span(time),
+                counted(batch, "record")
+            )
+        })
+    }
+
     pub(super) fn trend(&self) -> Diagnosis {
         let lag = counted(self.unread, "record");
         let trend = self
@@ -418,6 +440,9 @@ impl<'a> Case<'a> {
         if self.unread == 0 {
             return self.at_end();
         }
+        if let Some(evidence) = self.outgrown_batch() {
+            return self.falling_behind(evidence);
+        }
         let Some(trend) = trend.filter(|trend| trend.consumed > 0) else {
             let evidence = format!("{lag} to go. The rate is not known before further commits.");
             return healthy(Cause::CatchingUp, evidence);
@@ -425,9 +450,9 @@ impl<'a> Case<'a> {
         let (produced, consumed) = (trend.produced, trend.consumed);
         let rates =
             format!("{lag} to go. Per minute, {produced} arrive and {consumed} are consumed.");
-        let mut diagnosis = if self.unread <= trend.usual_lag {
+        let mut diagnosis = if self.unread <= trend.usual_lag && !trend.is_outpaced {
             healthy(Cause::UpToDate, rates)
-        } else if trend.is_growing && self.unread > TREND_LAG_MIN {
+        } else if (trend.is_growing || trend.is_outpaced) && self.unread > TREND_LAG_MIN {
             self.falling_behind(rates)
         } else {
             let gain = consumed.checked_sub(produced);

@@ -86,7 +86,9 @@ impl<'a> Case<'a> {
         let has_failed = !matches!(self.evidence.members.last_exit(), None | Some(Exit::Closed));
         match diagnosis.cause {
             // Its consumer may run on a schedule, or have been retired.
-            Cause::NoMembers if !has_failed => Some(Rank::notice_if(diagnosis.is_problem)),
+            Cause::NoMembers if !has_failed => Some(Rank::notice_if(
+                diagnosis.is_problem && !self.has_just_finished(),
+            )),
             _ if diagnosis.is_problem => Some(Rank::Problem),
             Cause::UpToDate | Cause::StartedAtEnd => None,
             Cause::CatchingUp => {
@@ -94,7 +96,7 @@ impl<'a> Case<'a> {
                     diagnosis.rates.is_some() || stall >= FIRST_PATIENCE,
                     |time| time >= LONG_BACKLOG,
                 );
-                is_slow.then_some(Rank::Note)
+                (is_slow && self.is_settled()).then_some(Rank::Note)
             }
             Cause::LeftWithoutCommit => Some(Rank::notice_if(has_failed)),
             Cause::WaitingForMember => Some(Rank::notice_if(stall >= SAMPLE_INTERVAL)),
@@ -129,6 +131,13 @@ impl<'a> Case<'a> {
 
     fn is_fresh(&self, at: Duration) -> bool {
         is_within(Some(at), FRESH, self.now)
+    }
+
+    /// Whether the last member left lately, and no record had been waiting for it.
+    fn has_just_finished(&self) -> bool {
+        self.evidence.members.departures.back().is_some_and(|last| {
+            self.is_fresh(last.at) && last.at + self.longest_stall() <= self.now + SAMPLE_INTERVAL
+        })
     }
 
     fn is_settled(&self) -> bool {

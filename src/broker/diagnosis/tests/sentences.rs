@@ -142,3 +142,27 @@ fn a_refused_commit_is_not_blamed_on_the_application() {
     });
     assert_eq!(found.advice.unwrap(), "Delete groups.");
 }
+
+#[test]
+fn a_consumer_with_long_batches_is_falling_behind_only_if_records_keep_outpacing_it() {
+    for (burst, rate, is_slow) in [(0, 40, true), (10_000, 1, false)] {
+        let mut group = Group::classic();
+        group.run(5, |_| {});
+        group.produce(burst);
+        let all = group.run(60, |group| {
+            group.produce(rate);
+            if group.second == 55 {
+                group.commit(0, 500);
+            }
+        });
+        assert_eq!(all[59].cause == Cause::FallingBehind, is_slow);
+    }
+}
+
+#[test]
+fn an_unfinished_batch_that_new_records_outgrow_is_falling_behind() {
+    let mut group = group_of(1, &[0]);
+    group.facts.heartbeats_show_progress = true;
+    (group.first().fetch, group.is_fetching) = (Some(fetch(group.now(), 0, 0)), false);
+    group.is_named(Cause::FallingBehind, |group| group.produce(40));
+}

@@ -293,7 +293,10 @@ fn rereads(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
             counted(connections, "time")
         );
         let has_restarted = connections > Rc::weak_count(client) as u64;
-        let is_ranked = has_restarted && case.groups.is_empty() && case.is_fresh(client.seen.get());
+        // Other users of librdkafka need a group.id.
+        let is_kcat = matches!(&*client.id, "rdkafka" | "kcat");
+        let is_ranked =
+            has_restarted && !is_kcat && case.groups.is_empty() && case.is_fresh(client.seen.get());
         Duplicates
             .fact("reader_starts_over", text)
             .advise("To resume or to share the work, subscribe with a group.id, and commit.")

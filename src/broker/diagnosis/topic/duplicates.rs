@@ -119,7 +119,12 @@ fn several_groups(case: &Case<'_>) -> Option<Finding> {
 /// Two active groups whose names differ only from their first numbered part on.
 fn numbered_groups<'c>(case: &'c Case<'_>) -> Option<(&'c str, &'c str)> {
     let mut seen = HashMap::new();
-    let mut active = case.groups.iter().filter(|it| !it.clients.is_empty());
+    let has_read = |name| {
+        case.readers
+            .iter()
+            .any(|it| it.settings.group.as_ref() == Some(name))
+    };
+    let mut active = case.groups.iter().filter(|it| has_read(&it.name));
     active.find_map(|group| {
         let name = &*group.row.group;
         let (before, _) = name.split_once(|c: char| c.is_ascii_digit())?;

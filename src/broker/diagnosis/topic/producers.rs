@@ -27,12 +27,23 @@ const NOTICEABLE_DELAY_MS: Range<i64> = 900..120_000;
 
 pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
     let writers = case.recent(&case.writers);
+    let is_disk_slow = broker
+        .store
+        .stats
+        .slow_syncs
+        .warning(case.now.mono)
+        .is_some();
     let slowness = writers
         .iter()
         .find_map(|it| throttled(case, it, broker))
         .or_else(|| lone_transactions(case))
         .or_else(|| writers.iter().find_map(|it| one_by_one(case, it)))
-        .or_else(|| writers.iter().find_map(|it| delayed(case, it)));
+        .or_else(|| {
+            writers
+                .iter()
+                .find_map(|it| delayed(case, it))
+                .filter(|_| !is_disk_slow)
+        });
     let found = [
         slowness,
         writers.iter().find_map(|it| reconnects(case, it)),
