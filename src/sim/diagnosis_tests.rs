@@ -659,3 +659,18 @@ fn groups_that_cannot_be_told_apart_both_say_so() {
         });
     }
 }
+
+#[test]
+fn the_record_to_skip_depends_on_the_isolation_level_of_the_group() {
+    scenario(async |sim, mut admin| {
+        for line in ["TXN BEGIN", "PUT orders/0 x", "TXN ABORT", "PUT orders/0 y"] {
+            admin.must(line).await;
+        }
+        let mut member = Member::join(&sim, "g", &["orders"]).await;
+        member.commit(0, 5).await;
+        let unknown = format!("{:?}", admin.command("PEEK g orders/0").await);
+        assert!(unknown.contains("is not known"), "{unknown}");
+        fetch(&mut member.connection, &[5, 0]).await;
+        assert_eq!(admin.command("PEEK g orders/0").await.unwrap(), [5, 6]);
+    });
+}

@@ -2,17 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::Caller;
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{
-    Code, CommitFigures, CommittedOffset, ErrorCode, GroupDescription, GroupDetails, GroupFault,
-    GroupKind, GroupMember, GroupOverview, GroupProgress, GroupState, GroupSummary, Heartbeat,
-    HeartbeatFault, HeartbeatReply, Join, MemberAnswer, Membership, RequestError, ResourceType,
-    Stretch, Target, quoted,
+    Code, CommitFigures, CommittedOffset, GroupDescription, GroupDetails, GroupFault, GroupKind,
+    GroupMember, GroupOverview, GroupProgress, GroupState, GroupSummary, Heartbeat, HeartbeatFault,
+    HeartbeatReply, Join, MemberAnswer, Membership, RequestError, ResourceType, Target, quoted,
 };
 use crate::auth::Operation::{AlterConfigs, Delete, Describe, Read};
 use crate::auth::Resource::{Cluster, Group, Topic};
@@ -325,31 +323,6 @@ impl<F: Fs> Caller<'_, F> {
         self.check(Describe, Topic(topic.as_bytes()))?;
         self.view_listed(group)?
             .progress_of(group, topic, partition)
-    }
-
-    /// The offset of the next record that a group would get, or the damaged offsets before it.
-    /// Markers, aborted records and compacted offsets may lie between it and the committed offset.
-    pub(crate) fn next_record(
-        &mut self,
-        group: &[u8],
-        target: Target<'_>,
-    ) -> Result<Range<i64>, RequestError> {
-        self.check(Read, Topic(target.topic))?;
-        let log = self.partition_overview(target)?.info;
-        let topic = String::from_utf8_lossy(target.topic);
-        let committed = self.group_progress(group, &topic, log.partition)?.committed;
-        let from = committed.unwrap_or(0).max(log.earliest);
-        let found = self.browse(target, Stretch::new(from..log.latest, 1, 1), |_| true)?;
-        let record = found
-            .records
-            .iter()
-            .next()
-            .map(|it| (it.offset, it.offset + 1));
-        let offsets = record.or(found.lost).map(|(start, end)| start..end);
-        offsets.ok_or_else(|| {
-            let message = format!("{topic}/{} has no record to skip", log.partition);
-            RequestError::new(ErrorCode::BadArgument, message)
-        })
     }
 
     /// The committed offsets from that place on; `with_uncommitted`, every partition in which a group has a lag.

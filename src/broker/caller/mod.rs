@@ -21,6 +21,7 @@ mod rollback;
 mod schemas;
 mod security;
 mod share;
+mod skip;
 mod survey;
 mod topics;
 mod transactions;

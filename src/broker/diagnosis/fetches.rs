@@ -18,6 +18,7 @@ use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::{Broker, FetchOptions};
 use crate::fs::Fs;
 use crate::ordered::{CollectTree, SharedSort};
+use crate::record::Isolation;
 use crate::storage::data_dir::TopicUuid;
 use crate::work;
 
@@ -209,6 +210,13 @@ impl<F: Fs> Broker<F> {
             fetch.first_offset = start.offset;
         }
         Some(fetch)
+    }
+
+    /// The isolation level of the group's latest known fetch.
+    pub(in crate::broker) fn observed_isolation(&self, group: &[u8]) -> Option<Isolation> {
+        let positions = &self.observations.groups.get(group)?.positions;
+        let fetches = positions.partitions.values().filter_map(|it| it.fetch);
+        Some(fetches.max_by_key(|fetch| fetch.at)?.isolation)
     }
 
     /// Adds the jumps of the group's consumers to its evidence.

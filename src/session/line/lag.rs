@@ -7,7 +7,6 @@ use crate::broker::{Caller, Diagnosis, Inspection, Survey, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::line::table::lag::write_group;
-use crate::record::Isolation;
 use crate::session::diagnosis;
 use crate::session::listing::Listing;
 use crate::session::request::Protocol;
@@ -34,7 +33,6 @@ pub(super) fn peek<F: Fs>(
     target: Target<'_>,
     context: &mut Context<'_, F>,
 ) -> Result<Step<F>, RequestError> {
-    context.caller.set_isolation(Isolation::Committed);
     let offsets = context.caller.next_record(group, target)?;
     context.write_line(&format!("OK {} {}", offsets.start, offsets.end));
     Ok(Step::Done)
