@@ -20,6 +20,9 @@ use crate::support::cleanup::Kept;
 const TURN_BYTES: usize = 256 * 1024;
 /// The same where each turn ends in a sync: it takes all that is there, so that it needs fewer of them.
 const TURN_BYTES_SYNCED: usize = 2 * 1024 * 1024;
+/// A relay overwrites a file of this size, as the broker does with its journal. A sync that also
+/// stores a new length is slower, and so would be no limit.
+const RELAY_FILE_BYTES: u64 = 4 << 20;
 
 /// What the child does, for one connection after the other.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -105,7 +108,12 @@ impl Floor {
 pub(crate) fn serve(task: &str) -> Result<()> {
     let task: Task = serde_json::from_str(task)?;
     let file = match &task {
-        Task::Produce { file, .. } | Task::Relay { file, .. } => Some(File::create(file)?),
+        Task::Produce { file, .. } => Some(File::create(file)?),
+        Task::Relay { file, .. } => {
+            let file = filled_file(file, RELAY_FILE_BYTES)?;
+            file.sync_all()?;
+            Some(file)
+        }
         Task::Fetch {
             file, file_bytes, ..
         } => Some(filled_file(file, *file_bytes)?),
@@ -258,7 +266,7 @@ fn relay(mut stream: TcpStream, file: &File, sync: bool) -> std::io::Result<()> 
         if sync {
             file.sync_data()?;
         }
-        position += n as u64;
+        position = (position + n as u64) % RELAY_FILE_BYTES;
         stream.write_all(bytes)?;
     }
 }

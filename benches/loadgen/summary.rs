@@ -14,12 +14,14 @@ use super::workload::{Outcome, Workload};
 use super::{picture, report};
 use crate::support::{Result, machine, units};
 
-/// How long writing and reading are measured, each on the broker and on the floor.
-const RUN: Duration = Duration::from_secs(3);
+/// The broker and the floor alternate this often, because the speed of a machine drifts.
+const ROUNDS: usize = 7;
+/// How long writing and reading are measured in a round, each on the broker and on the floor.
+const RUN: Duration = Duration::from_millis(800);
 /// As [`RUN`], for the arrival of records.
-const ARRIVAL: Duration = Duration::from_secs(5);
+const ARRIVAL: Duration = Duration::from_secs(1);
 /// How long all of it takes, about: the runs, and the preparation of memory and files.
-const ALL: Duration = Duration::from_secs(25);
+const ALL: Duration = Duration::from_secs(50);
 /// Records a second while arrivals are measured, and the bytes a second that they may have.
 const ARRIVALS_PER_S: f64 = 1_000.0;
 const ARRIVING_BYTES_PER_S: f64 = 10e6;
@@ -35,11 +37,75 @@ const BAR_CELLS: usize = 30;
 struct Answer {
     title: &'static str,
     workload: Workload,
-    /// The broker's run, and the floor's.
+    /// The median run of the broker, and that of the floor.
     outcomes: Vec<Outcome>,
+    /// For each round, the broker's score divided by the floor's, in ascending order.
+    ratios: Vec<f64>,
+    /// The lowest and the highest score of the broker, and those of the floor.
+    ranges: Vec<(f64, f64)>,
 }
 
 impl Answer {
+    fn measure(title: &'static str, workload: Workload, options: &Options) -> Result<Self> {
+        let parent = options.common.parent();
+        let (mut broker, mut floor) = (Vec::new(), Vec::new());
+        for round in 0..if options.common.quick { 2 } else { ROUNDS } {
+            if round % 2 == 0 {
+                broker.extend(workload.on_own_broker(parent)?);
+                floor.extend(workload.on_floor(parent)?);
+            } else {
+                floor.extend(workload.on_floor(parent)?);
+                broker.extend(workload.on_own_broker(parent)?);
+            }
+        }
+        let score = |outcome: &Outcome| match workload.mode {
+            Mode::Tail => outcome.latency_us(0.5),
+            _ => outcome.records_per_s(),
+        };
+        let pairs = broker.iter().zip(&floor);
+        let mut ratios: Vec<f64> = pairs.map(|(a, b)| score(a) / score(b)).collect();
+        ratios.sort_by(f64::total_cmp);
+        let (mut outcomes, mut ranges) = (Vec::new(), Vec::new());
+        for mut runs in [broker, floor] {
+            runs.sort_by(|a, b| score(a).total_cmp(&score(b)));
+            ranges.push((score(&runs[0]), score(&runs[runs.len() - 1])));
+            let mut median = runs.swap_remove(runs.len() / 2);
+            median.recorded.thin(POINTS_MAX);
+            outcomes.push(median);
+        }
+        Ok(Self {
+            title,
+            workload,
+            outcomes,
+            ratios,
+            ranges,
+        })
+    }
+
+    /// A row of medians, and one of their ranges.
+    fn rows(&self) -> [[String; 4]; 2] {
+        let unit = match self.workload.mode {
+            Mode::Tail => units::micros,
+            _ => records,
+        };
+        let range = |(low, high)| format!("({} to {})", unit(low), unit(high));
+        let ratios = &self.ratios;
+        [
+            [
+                self.title.to_owned(),
+                self.figure(&self.outcomes[0]),
+                self.figure(&self.outcomes[1]),
+                format!("{:.2}", units::median(ratios)),
+            ],
+            [
+                String::new(),
+                range(self.ranges[0]),
+                range(self.ranges[1]),
+                format!("({:.2} to {:.2})", ratios[0], ratios[ratios.len() - 1]),
+            ],
+        ]
+    }
+
     /// What a run gave, in the unit of the question.
     fn figure(&self, outcome: &Outcome) -> String {
         match self.workload.mode {
@@ -71,7 +137,7 @@ impl Answer {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let parent = options.common.parent();
     let bar = progress(if options.common.quick { ALL / 20 } else { ALL })?;
-    let measured = measure(options, parent, &bar);
+    let measured = measure(options, &bar);
     bar.finish_and_clear();
     let answers = measured?;
     let chart = options.svg.clone().unwrap_or_else(chart_path);
@@ -90,6 +156,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     println!("The limit is a minimal server that moves and stores the same bytes.");
     if let Some(arrival) = answers.last() {
         println!(
+            "Each figure is the median of {} alternating rounds, with their range below it.",
+            arrival.ratios.len()
+        );
+        println!(
             "\"End-to-end latency\" is the median at a steady {} records/s.",
             units::grouped(arrival.workload.rate.unwrap_or_default())
         );
@@ -102,7 +172,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn measure(options: &Options, parent: Option<&Path>, bar: &ProgressBar) -> Result<Vec<Answer>> {
+fn measure(options: &Options, bar: &ProgressBar) -> Result<Vec<Answer>> {
     let mut answers = Vec::new();
     // Arrivals first: behind gigabytes that were written and removed, a disk stalls for a tenth of a second and more.
     for (title, mode) in [
@@ -111,17 +181,7 @@ fn measure(options: &Options, parent: Option<&Path>, bar: &ProgressBar) -> Resul
         ("Reading", Mode::Fetch),
     ] {
         bar.set_message(title);
-        let workload = workload(options, mode);
-        let mut outcomes = workload.on_own_broker(parent)?;
-        outcomes.extend(workload.on_floor(parent)?);
-        for outcome in &mut outcomes {
-            outcome.recorded.thin(POINTS_MAX);
-        }
-        answers.push(Answer {
-            title,
-            workload,
-            outcomes,
-        });
+        answers.push(Answer::measure(title, workload(options, mode), options)?);
     }
     answers.rotate_left(1);
     Ok(answers)
@@ -146,8 +206,8 @@ fn workload(options: &Options, mode: Mode) -> Workload {
         records: if is_arrival {
             units::count(rate * arrival.as_secs_f64()).max(1)
         } else {
-            // Half a gigabyte: preparing more takes longer than the runs.
-            options.records().div_ceil(2)
+            // A quarter of a gigabyte: preparing more takes longer than the runs.
+            options.records().div_ceil(4)
         },
         depth: 100,
         // Records are read as fast however they were written.
@@ -180,36 +240,27 @@ fn conditions(options: &Options) -> String {
 
 /// The answers in columns: the broker's, and this machine's limit.
 fn table(answers: &[Answer]) -> String {
-    let cell = |answer: &Answer, at: usize| {
-        let outcome = answer.outcomes.get(at);
-        outcome.map_or_else(String::new, |outcome| answer.figure(outcome))
-    };
-    let mut rows = vec![[
-        String::new(),
-        "mini-broker".to_owned(),
-        "limit of this machine".to_owned(),
-    ]];
-    rows.extend(
-        answers
-            .iter()
-            .map(|answer| [answer.title.to_owned(), cell(answer, 0), cell(answer, 1)]),
-    );
+    let mut rows = vec![["", "mini-broker", "limit of this machine", "ratio"].map(str::to_owned)];
+    rows.extend(answers.iter().flat_map(Answer::rows));
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths = [width(0), width(1)];
+    let [first, second, third] = [0, 1, 2].map(width);
     rows.iter()
-        .fold(String::new(), |text, [title, own, limit]| {
-            text + &format!("{title:0$}   {own:1$}   {limit}\n", widths[0], widths[1])
+        .fold(String::new(), |text, [title, own, limit, ratio]| {
+            text + &format!("{title:first$}   {own:second$}   {limit:third$}   {ratio}\n")
         })
 }
 
-fn speed(outcome: &Outcome) -> String {
-    let records = outcome.records_per_s();
-    let records = if records < 1e6 {
-        units::grouped(records)
+fn records(count: f64) -> String {
+    if count < 1e6 {
+        units::grouped(count)
     } else {
-        let decimals = if records < 1e7 { 2 } else { 1 };
-        format!("{:.decimals$} million", records / 1e6)
-    };
+        let decimals = if count < 1e7 { 2 } else { 1 };
+        format!("{:.decimals$} million", count / 1e6)
+    }
+}
+
+fn speed(outcome: &Outcome) -> String {
+    let records = records(outcome.records_per_s());
     let bytes = outcome.wire_bytes / outcome.recorded.elapsed.as_secs_f64().max(1e-9);
     let bytes = if bytes < 1e9 {
         format!("{:.0} MB/s", bytes / 1e6)
