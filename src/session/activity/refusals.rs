@@ -18,6 +18,7 @@ pub(super) fn record<F: Fs>(
     caller: &mut Caller<'_, F>,
 ) {
     let request = &exchange.request;
+    let mut has_listed_limit = false;
     for failure in &exchange.response.failures {
         let error = &*failure.error;
         let injected = exchange.fault.filter(|fault| fault.error == Some(error));
@@ -40,6 +41,14 @@ pub(super) fn record<F: Fs>(
             caller.add_refusal(subject, RefusalKind::Injected, |_| [reason, fix]);
             continue;
         }
+        if let Some(limit) = exchange.limit.as_ref().filter(|it| it.explains(failure)) {
+            // A commit in many topics would fill the list with one reason.
+            if !std::mem::replace(&mut has_listed_limit, true) {
+                let text = [limit.reason.clone(), limit.fix.to_owned()];
+                caller.add_refusal(subject, RefusalKind::Plain, |_| text);
+            }
+            continue;
+        }
         let missing = topic.filter(|topic| {
             matches!(error, "UNKNOWN_TOPIC_OR_PARTITION" | "UNKNOWN_TOPIC")
                 && caller.partition_count(topic.as_bytes()).is_none()
@@ -53,9 +62,6 @@ pub(super) fn record<F: Fs>(
             RefusalKind::Plain
         };
         caller.add_refusal(subject, kind, |caller| {
-            if let Some(limit) = exchange.limit.as_ref().filter(|it| it.explains(failure)) {
-                return [limit.reason.clone(), limit.fix.to_owned()];
-            }
             if let Some(topic) = missing {
                 return explain_missing(topic, caller);
             }

@@ -370,8 +370,9 @@ fn users_see_only_their_own_refusals_and_cannot_trace() {
 #[test]
 fn a_refusal_at_a_limit_names_it_and_its_remedy_even_if_the_response_cannot() {
     let (server, mut client, _dir) = start(&["--max-topics=1"]);
-    call(&server, METADATA, 1, &one(&string("second")));
-    client.ask("CREATE third");
+    let topics = [&2_i32.to_be_bytes()[..], &string("a"), &string("b")].concat();
+    call(&server, METADATA, 1, &topics);
+    client.ask("CREATE c");
     let refusals = texts(&mut client, "REFUSALS");
     assert_eq!(refusals.len(), 2, "{refusals:?}");
     for text in refusals {
