@@ -9,6 +9,10 @@ use crate::api::Now;
 
 /// The time from an acknowledgement to the next record of a tight loop.
 const TURNAROUND: Duration = Duration::from_millis(2);
+/// A busy machine causes shorter pauses even in a tight loop.
+const IDLE_MIN: Duration = Duration::from_millis(80);
+/// Clients give up after `delivery.timeout.ms`, so an older record has an event time.
+pub(super) const QUEUED_MS_MAX: i64 = 120_000;
 /// A record that is up to this much older than the previous write has not waited for it. With a
 /// larger difference, it has waited in a queue, or its timestamp says nothing.
 const OVERLAP_MS: i64 = 50;
@@ -28,14 +32,17 @@ pub(super) struct Series {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pace {
     last: Now,
+    last_created_ms: Option<i64>,
     start: Duration,
     writes: u32,
+    /// The writes that followed the previous one without a pause.
+    prompt: u32,
     /// The time in which the producer had nothing to send.
     paused: Duration,
 }
 
 impl Pace {
-    /// Returns a completed series, unless pauses took three quarters of its time.
+    /// Returns a completed series if it looks like a tight loop.
     /// `sync` is how long an acknowledgement waits for the disk.
     #[inline]
     pub(super) fn note_write(
@@ -52,13 +59,22 @@ impl Pace {
         }
         let gap = now.mono.saturating_sub(last.mono);
         let created_after_ms = created_ms.map(|ms| ms.saturating_sub(last.wall_ms));
+        let last_created_ms = std::mem::replace(&mut self.last_created_ms, created_ms);
+        let is_of_same_burst = created_ms
+            .zip(last_created_ms)
+            .is_some_and(|(ms, last)| ms.abs_diff(last) <= 1);
         let pause = match created_after_ms {
             Some(ms @ 0..) => gap.min(Duration::from_millis(ms.unsigned_abs())),
+            // It has waited in the producer's queue.
+            Some(ms) if is_of_same_burst && ms > -QUEUED_MS_MAX => Duration::ZERO,
             _ => gap,
         };
         if self.writes == 0 || created_after_ms.is_some_and(|ms| (-OVERLAP_MS..0).contains(&ms)) {
             (self.start, self.writes, self.paused) = (now.mono, 0, Duration::ZERO);
-        } else if pause > TURNAROUND + sync {
+            self.prompt = 0;
+        } else if pause <= TURNAROUND + sync {
+            self.prompt += 1;
+        } else if pause >= IDLE_MIN + sync {
             self.paused += gap;
         }
         self.writes += 1;
@@ -67,7 +83,7 @@ impl Pace {
             return None;
         }
         let writes = std::mem::take(&mut self.writes);
-        (4 * self.paused < 3 * time).then_some(Series {
+        (4 * self.prompt > writes && 2 * self.paused < time).then_some(Series {
             writes,
             time,
             end: now.mono,

@@ -239,7 +239,7 @@ impl<F: Fs> Caller<'_, F> {
         if !diagnosis.explains_absence() {
             broker
                 .check_known(group)
-                .map_err(|error| broker.explain_unknown(group, error, self.now().mono))?;
+                .map_err(|error| broker.explain_unknown(group, error, self, self.now().mono))?;
         }
         Ok(diagnosis)
     }

@@ -253,12 +253,17 @@ impl<F: Fs> Broker<F> {
         &self,
         group: &[u8],
         error: RequestError,
+        viewer: &dyn Viewer,
         now: Duration,
     ) -> RequestError {
         if error.code != ErrorCode::UnknownGroup {
             return error;
         }
-        let note = self.unjoined_note(group, now);
+        let mut refusals = viewer.visible_refusals().into_iter();
+        let refused = refusals.find(|it| names_group(it, group));
+        let note = refused
+            .map(|it| format!("Its client was refused: {it}."))
+            .or_else(|| self.unjoined_note(group, now));
         let note = note.as_deref().unwrap_or(
             "A group begins with its first join or commit, so check the consumer's group.id.",
         );

@@ -301,8 +301,8 @@ impl<'a> Case<'a> {
 
     fn commit_refused(&self) -> Option<Diagnosis> {
         let (at, reason, fix) = self.facts.refused_commit.as_ref()?;
-        let is_unresolved =
-            self.unread > 0 && self.evidence.last_commit <= Some(*at + SAMPLE_INTERVAL);
+        let is_unresolved = (self.unread > 0 || self.facts.partitions.is_empty())
+            && self.evidence.last_commit <= Some(*at + SAMPLE_INTERVAL);
         (is_unresolved && is_within(Some(*at), FRESH, self.now)).then(|| Diagnosis {
             is_problem: true,
             detail: Some("the broker refuses its commits".to_owned()),

@@ -214,12 +214,18 @@ impl<'a> Case<'a> {
             .partitions()
             .filter(|it| it.committed.is_some() && it.records() > 0);
         let first = committed.clone().next()?;
+        // A running consumer may be about to commit.
+        let patience = if self.is_reading {
+            SETTLING_TIME
+        } else {
+            SAMPLE_INTERVAL
+        };
         let is_short = |it: &Partition<'_>| {
             it.next + 1 == it.end
                 && it
                     .fetch
                     .is_some_and(|fetch| fetch.offset >= it.end || it.position.equal_starts > 1)
-                && self.evidence.stall(it, self.now) >= SETTLING_TIME
+                && self.evidence.stall(it, self.now) > patience
         };
         committed.all(is_short).then(|| self.concern(
             Rank::Notice,

@@ -12,6 +12,7 @@ use crate::api::units::duration_in_words;
 use crate::auth::quota::Direction;
 use crate::broker::Broker;
 use crate::broker::diagnosis::answer::Rank;
+use crate::broker::pace::QUEUED_MS_MAX;
 use crate::broker::usage::Client;
 use crate::fs::Fs;
 
@@ -22,8 +23,9 @@ const WAITED_MIN: (u32, Duration) = (1000, Duration::from_secs(2));
 /// With fewer or rarer transactions, their cost does not matter.
 const LONE_TRANSACTIONS_MIN: u64 = 100;
 const LONE_TRANSACTION_INTERVAL_MS: u64 = 40;
-/// A record that is older on arrival has an event time: clients give up after `delivery.timeout.ms`.
-const NOTICEABLE_DELAY_MS: Range<i64> = 900..120_000;
+const NOTICEABLE_DELAY_MS: Range<i64> = 900..QUEUED_MS_MAX;
+/// Rarer records gain nothing from batches.
+const UNBATCHED_INTERVAL_MAX: Duration = Duration::from_millis(40);
 
 pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
     let writers = case.recent(&case.writers);
@@ -45,7 +47,7 @@ pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Findin
                 .filter(|_| !is_disk_slow)
         });
     let found = [
-        slowness,
+        slowness.or_else(|| writers.iter().find_map(|it| unbatched(case, it))),
         writers.iter().find_map(|it| reconnects(case, it)),
         short_lived_writers(case, &writers),
         writers.iter().find_map(|it| unacknowledged(case, it)),
@@ -110,6 +112,35 @@ fn one_by_one(case: &Case<'_>, client: &Client) -> Option<Finding> {
         .brief(rank, "has a producer that is slow because it waits for each record before it sends the next"))
 }
 
+/// Its pauses may be the application's work between two waits, or the pace of its input.
+fn unbatched(case: &Case<'_>, client: &Client) -> Option<Finding> {
+    let writes = u32::try_from(client.writes.get()).ok()?;
+    let interval = client
+        .seen
+        .get()
+        .saturating_sub(client.first_seen)
+        .checked_div(writes)?;
+    let is_unbatched = writes >= WAITED_MIN.0
+        && client.records.get() == client.writes.get()
+        && client.settings.protocol == "kafka";
+    if !is_unbatched || interval > UNBATCHED_INTERVAL_MAX {
+        return None;
+    }
+    let text = format!(
+        "{} sent {} in a batch each, {interval:.1?} apart.",
+        case.name(client),
+        counted(writes, "record")
+    );
+    let advice = "If it is too slow, do not call flush(), get() or await after each send.";
+    let rank = case.is_fresh(client.seen.get()).then_some(Rank::Note);
+    Some(
+        Writers
+            .fact("unbatched_records", text)
+            .advise(advice)
+            .brief(rank, "has a producer that sends one record at a time"),
+    )
+}
+
 fn delayed(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
     let delay_ms = client.delay_ms.get();
     if !NOTICEABLE_DELAY_MS.contains(&delay_ms) {
@@ -149,8 +180,8 @@ fn churn(case: &Case<'_>, client: &Client, text: String) -> Finding {
     // A command that loads a file now and then is not slowed down by its connection.
     let is_per_record = client.records.get() < 2 * client.writes.get();
     let is_application = client.settings.protocol == "kafka";
-    let rank = (is_per_record && case.is_fresh(client.seen.get()))
-        .then_some(Rank::notice_if(is_application));
+    let rank = (is_per_record && is_application && case.is_fresh(client.seen.get()))
+        .then_some(Rank::Notice);
     Writers.warning("connection_per_write", text).advise(
         "Create one producer and reuse it. A new one for each record is slow, cannot batch, and gives no order between its records and the next producer's.",
     )
