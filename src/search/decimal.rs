@@ -16,8 +16,10 @@ impl Decimal {
         let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        // 000001e2 is an id in hex, not 100.
-        if mantissa.len() < text.len() && whole.len() > 1 && whole.starts_with('0') {
+        // 000001e2 and 1e000002 are ids in hex, not 100.
+        let is_padded =
+            |digits: &str, width: usize| digits.len() > width && digits.starts_with('0');
+        if mantissa.len() < text.len() && (is_padded(whole, 1) || is_padded(exponent, 3)) {
             return None;
         }
         let all = [whole, fraction].concat();

@@ -206,6 +206,8 @@ fn a_number_compares_with_a_date_as_a_time_and_never_as_text() {
 #[test]
 fn a_padded_hex_id_is_not_a_number_with_an_exponent() {
     assert!(!matches("key = 00000100", b"000001e2", None));
+    assert!(!matches("key = 00000000", b"0e026553", None));
+    assert!(!matches("key = 12000000", b"12e00006", None));
     assert!(matches("key = 000001E2", b"000001e2", None));
     assert!(matches("key = 100", b"0.1e3", None));
 }
