@@ -134,3 +134,20 @@ fn records_that_outlive_their_retention_are_named_with_the_reason() {
         });
     }
 }
+
+#[test]
+fn a_consumer_that_retries_a_record_and_leaves_differs_from_a_finished_job() {
+    let cases: [(_, &[&str]); 2] = [(2, &["stuck_at_record"]), (5, &[])];
+    for (offset, causes) in cases {
+        group_scenario(async move |sim, mut admin| {
+            let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+            member.commit(0, offset).await;
+            member.commit(1, 5).await;
+            member.run(&sim, 15, &[offset, 5]).await;
+            member.leave(None).await;
+            admin.must("PUT orders/0 later").await;
+            sim.sleep(20_000).await;
+            expect(&mut admin, "WHY", causes).await;
+        });
+    }
+}

@@ -514,7 +514,8 @@ fn status_warns_of_a_stuck_group_and_stays_healthy() {
         .lines()
         .filter(|line| line.starts_with("warning   group"))
         .collect();
-    let expected = "warning   group g has missed records that were deleted; see `mini-broker groups explain g`";
+    let expected =
+        "warning   group g has missed records that were deleted; see `mini-broker explain g`";
     assert_eq!(warnings, [expected]);
 }
 

@@ -8,7 +8,7 @@ use super::{Case, Cause, Diagnosis, LATE};
 use crate::api::{GroupKind, counted, quoted};
 use crate::auth::shell_command;
 use crate::broker::diagnosis::answer::{Concern, FRESH, Rank, first_sentence};
-use crate::broker::diagnosis::evidence::{Evidence, FIRST_PATIENCE, SAMPLE_INTERVAL};
+use crate::broker::diagnosis::evidence::{Evidence, FIRST_PATIENCE, PATIENCE, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Facts, Partition};
 use crate::broker::diagnosis::jumps::{GO_BACK, latest_jump};
 use crate::broker::diagnosis::members::Exit;
@@ -36,7 +36,10 @@ pub(in crate::broker::diagnosis) fn rank(
         case.earlier_jump()
             .filter(|_| diagnosis.cause != Cause::RecordsDeleted),
         case.lost_member(),
-        case.commits_one_short(),
+        case.commits_one_short().or_else(|| {
+            case.gave_up()
+                .filter(|_| diagnosis.cause != Cause::RebalanceLoop)
+        }),
         case.starts_elsewhere()
             .or_else(|| case.starts_over())
             .or_else(|| case.redelivery()),
@@ -98,9 +101,15 @@ impl<'a> Case<'a> {
                 );
                 (is_slow && self.is_settled()).then_some(Rank::Note)
             }
-            Cause::LeftWithoutCommit => Some(Rank::notice_if(has_failed)),
+            Cause::LeftWithoutCommit => {
+                let mut fetches = self.partitions().filter_map(|it| it.fetch).peekable();
+                let stopped_at_once =
+                    fetches.peek().is_some() && fetches.all(|it| it.offset == it.first_offset);
+                Some(Rank::notice_if(has_failed || stopped_at_once))
+            }
             Cause::WaitingForMember => Some(Rank::notice_if(stall >= SAMPLE_INTERVAL)),
             // Its first batches may just be long.
+            Cause::NotFetching if stall < PATIENCE && !self.evidence.commits_often() => None,
             Cause::NotFetching => Some(Rank::notice_if(
                 self.evidence.commits_often() || stall >= FIRST_PATIENCE,
             )),
@@ -234,6 +243,42 @@ impl<'a> Case<'a> {
             &format!("It has committed {} in {first}, which ends at {}.", first.next, first.end),
             "Commit the offset of the processed record plus one.",
         ))
+    }
+
+    /// A consumer got as far as one record, asked for it again, and left. Nothing has moved since.
+    fn gave_up(&self) -> Option<Concern> {
+        let last = self
+            .evidence
+            .members
+            .departures
+            .back()
+            .filter(|it| self.is_fresh(it.at) && it.exit() == Exit::Closed)?;
+        let was_stuck = |it: &Partition<'_>| {
+            last.at + self.evidence.stall(it, self.now) >= self.now + SAMPLE_INTERVAL
+        };
+        let mut waiting = self.partitions().filter(|it| self.evidence.unread(it) > 0);
+        let partition = waiting.clone().find(|it| {
+            it.position
+                .began
+                .is_some_and(|start| Some(start.offset) < it.committed)
+                && it.fetch.map(|fetch| fetch.offset) == it.committed
+        })?;
+        let offset = partition.next;
+        let words = format!(
+            "does not get past offset {offset} of {partition}, and may fail on that record"
+        );
+        let advice = "See the consumer's log. Fix it, or drop the record with `groups reset --skip`. To see the record:";
+        let command = format!("mini-broker consume --from {offset} --count 1");
+        waiting.all(was_stuck).then(|| Concern {
+            command: Some(shell_command(&command, partition.to_string().as_bytes())),
+            ..self.concern(
+                Rank::Notice,
+                "stuck_at_record",
+                &words,
+                &last.sentence(self.now),
+                advice,
+            )
+        })
     }
 
     fn starts_elsewhere(&self) -> Option<Concern> {
