@@ -151,3 +151,26 @@ fn a_consumer_that_retries_a_record_and_leaves_differs_from_a_finished_job() {
         });
     }
 }
+
+#[test]
+fn commits_that_are_one_short_are_named_under_traffic_unless_a_marker_follows() {
+    let cases: [(&[&str], i64, &[&str]); 3] = [
+        (&["PUT orders/0 x"], 1, &["commits_one_short"]),
+        (&["PUT orders/0 x"], 0, &[]),
+        (&["TXN BEGIN", "PUT orders/0 x", "TXN COMMIT"], 1, &[]),
+    ];
+    for (lines, short_by, causes) in cases {
+        group_scenario(async move |sim, mut admin| {
+            let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+            let offsets = if lines.len() > 1 { 2 } else { 1 };
+            for round in 1..=20 {
+                for line in lines {
+                    admin.must(line).await;
+                }
+                sim.sleep(100).await;
+                member.commit(0, 5 + round * offsets - short_by).await;
+            }
+            expect(&mut admin, "WHY", causes).await;
+        });
+    }
+}

@@ -426,3 +426,15 @@ fn a_copy_that_kept_its_partitions_is_not_called_an_addition() {
         });
     }
 }
+
+#[test]
+fn a_clock_that_is_always_ahead_is_not_said_to_delay_retention() {
+    scenario(
+        "retention.ms=60000 segment.ms=30000",
+        async |sim, mut admin| {
+            let future = sim.now().wall_ms + 3_000_000;
+            admin.must(&format!("PRODUCE t -1 1 ts={future}\nx")).await;
+            expect(&mut admin, "future_timestamps", "last write").await;
+        },
+    );
+}

@@ -592,7 +592,7 @@ fn explain_is_short_until_something_is_wrong() {
     run(&broker, &["consume", "t", "--group", "g"]).good();
     let healthy = run(&broker, &["explain", "g"]).good();
     assert!(
-        healthy.starts_with("Nothing unusual") && healthy.lines().count() <= 3,
+        healthy.starts_with("No fault") && healthy.lines().count() <= 3,
         "{healthy}"
     );
     for partition in ["t/0", "t/1"] {

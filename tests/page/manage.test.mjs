@@ -14,7 +14,7 @@ const contents = (topic) => run(`consume ${topic} --json`).trim().split('\n').ma
 test('the front page hides internal topics, and names refusals and groups with a problem', async () => {
   await broker.say('CREATE orders max.message.bytes=100', 'COMMIT billing orders 0');
   await open();
-  await page.getByText('Nothing unusual').waitFor();
+  await page.getByText(/Nothing unusual|No fault/).waitFor();
   await page.getByText('1 topic', { exact: true }).waitFor();
   await follow(page.getByLabel('Show internal topics'));
   await page.getByRole('table').getByRole('link', { name: '__consumer_offsets' }).waitFor();

@@ -99,6 +99,14 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
+    /// Notes one offset of a commit that the group has accepted.
+    pub(crate) fn observe_commit(&mut self, group: &str, topic: &str, partition: u32, offset: i64) {
+        if self.may(Read, Topic(topic.as_bytes())) {
+            self.own_state()
+                .note_committed_offset(group.as_bytes(), topic, partition, offset);
+        }
+    }
+
     /// Notes a request that precedes a consumer's first fetch of its partitions.
     pub(crate) fn observe_start(&mut self, group: &str) {
         let (client, now) = (self.client_key(), self.now().mono);

@@ -216,7 +216,8 @@ impl Answer {
             }
         }
         answer.summary = match answer.findings.len() + further {
-            0 => format!("Nothing unusual in {scope}."),
+            0 if answer.notes.is_empty() => format!("Nothing unusual in {scope}."),
+            0 => format!("No fault in {scope}, but this may explain what you see."),
             count => format!("{} in {scope}.", counted(count, "finding")),
         };
         if further > 0 {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::facts::{Facts, Partition, distance};
 use super::members::{Exit, Members};
 use super::positions::Positions;
+use super::short_commits::ShortCommits;
 use super::waits::{Advance, Wait};
 use super::{is_within, push_bounded};
 use crate::api::share::JobCounts;
@@ -109,6 +110,7 @@ pub(super) struct Evidence {
     /// When a sample last found deleted records that were not consumed, and how many.
     pub(super) deleted: Option<(Duration, u64)>,
     pub(super) members: Members,
+    pub(super) short_commits: ShortCommits,
     pub(super) positions: Positions,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
@@ -459,7 +461,8 @@ impl Evidence {
         };
         let delay = wait.max(2 * SAMPLE_INTERVAL) + uncommitted;
         let window = last.at.saturating_sub(from.at);
-        let is_outpaced = window >= PATIENCE / 2
+        let previous = self.samples.iter().nth_back(1)?;
+        let is_outpaced = previous.at + PATIENCE / 2 <= last.at
             && self.reading_since.is_some_and(|since| since <= from.at)
             && self.members.last_join <= Some(from.at)
             && 2 * produced.min(self.arrivals_in(window).into()) > 3 * consumed

@@ -80,6 +80,10 @@ impl Departure {
         }
     }
 
+    pub(super) fn committed_at_close(&self) -> bool {
+        self.exit() == Exit::Closed && is_within(self.contact.last_commit, SHUTDOWN_TIME, self.at)
+    }
+
     /// For how long it was a member.
     pub(super) fn lifetime(&self) -> Option<Duration> {
         let (joined, _) = self.contact.joined?;

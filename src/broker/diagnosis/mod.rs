@@ -19,6 +19,7 @@ mod observe;
 mod positions;
 mod report;
 mod scope;
+mod short_commits;
 pub(super) mod topic;
 mod waits;
 
@@ -214,6 +215,24 @@ impl<F: Fs> Broker<F> {
         if !is_outsider {
             evidence.note_request(client, activity, now);
         }
+    }
+
+    pub(super) fn note_committed_offset(
+        &mut self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+        offset: i64,
+    ) -> Option<()> {
+        let commits = &mut self.observations.groups.get_mut(group)?.short_commits;
+        let key = self.store.partition_key(topic, partition)?;
+        let end = self.store.log(key)?.high_watermark();
+        commits.note(key, offset, end, || {
+            let partition = self.store.written(key).ok();
+            let batch = partition.and_then(|it| it.log.batch_origin(offset).ok());
+            batch.is_some_and(|it| !it.is_transactional)
+        });
+        Some(())
     }
 
     /// Adds the members that have joined or left to the evidence.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::answer::{Concern, Rank};
 use super::{Viewer, is_within};
-use crate::api::{Now, PartitionHealth, counted};
+use crate::api::{Now, PartitionHealth, SCHEMAS_TOPIC, counted};
 use crate::auth::Resource;
 use crate::broker::Broker;
 use crate::broker::registry::{Topic, is_internal};
@@ -56,7 +56,10 @@ impl<F: Fs> Broker<F> {
         for topic in self.store.topics.iter() {
             work::charge((4 + topic.partitions.len()) * work::ITEM);
             let name = topic.name.as_bytes();
-            if is_internal(&topic.name) || !viewer.may_know(Resource::Topic(name)) {
+            if is_internal(&topic.name)
+                || &*topic.name == SCHEMAS_TOPIC
+                || !viewer.may_know(Resource::Topic(name))
+            {
                 continue;
             }
             match last_use(topic, now.mono) {

@@ -35,6 +35,18 @@ pub(super) fn commit<F: Fs>(
 ) -> Step<F> {
     let caller = &mut context.caller;
     let allowed = check_committer(context.call, request, caller);
+    if allowed.is_ok()
+        && let Some(topic) = request.topics.first()
+        && let Some(first) = topic.partitions.first()
+    {
+        let partition = first.partition_index.cast_unsigned();
+        caller.observe_commit(
+            request.group_id,
+            topic.name,
+            partition,
+            first.committed_offset,
+        );
+    }
     let topics = request.topics.iter().map(|topic| {
         let mut commit = |partition: &OffsetCommitPartition<'_>| {
             let index = partition.partition_index;

@@ -11,7 +11,7 @@ use crate::broker::diagnosis::answer::{Concern, FRESH, Rank, first_sentence};
 use crate::broker::diagnosis::evidence::{Evidence, FIRST_PATIENCE, PATIENCE, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Facts, Partition};
 use crate::broker::diagnosis::jumps::{GO_BACK, latest_jump};
-use crate::broker::diagnosis::members::Exit;
+use crate::broker::diagnosis::members::{Departure, Exit};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::diagnosis::{is_within, notes};
 
@@ -203,7 +203,7 @@ impl<'a> Case<'a> {
                 let has_left_records = self
                     .fresh_starts()
                     .any(|(_, it)| it.at >= departure.at && it.offset < it.end);
-                let words = format!("got its uncommitted records again: {detail}");
+                let words = format!("gets any uncommitted records again: {detail}");
                 let is_timeout = departure.exit() != Exit::Died
                     && self.evidence.members.last_join >= Some(departure.at);
                 (has_left_records || is_timeout).then(|| {
@@ -236,13 +236,20 @@ impl<'a> Case<'a> {
                     .is_some_and(|fetch| fetch.offset >= it.end || it.position.equal_starts > 1)
                 && self.evidence.stall(it, self.now) > patience
         };
-        committed.all(is_short).then(|| self.concern(
-            Rank::Notice,
-            "commits_one_short",
-            "leaves the last record of each partition uncommitted, and gets it again after a restart",
-            &format!("It has committed {} in {first}, which ends at {}.", first.next, first.end),
-            "Commit the offset of the processed record plus one.",
-        ))
+        let evidence = match self.evidence.short_commits.habit() {
+            Some(count) if !self.facts.is_filtered => format!(
+                "{} stopped one before the end of a partition, and none has reached it since.",
+                counted(count, "commit")
+            ),
+            _ if committed.all(is_short) => format!(
+                "It has committed {} in {first}, which ends at {}.",
+                first.next, first.end
+            ),
+            _ => return None,
+        };
+        let words = "commits one offset too few, so each restart repeats a record per partition";
+        let advice = "Commit the offset of the processed record plus one.";
+        Some(self.concern(Rank::Notice, "commits_one_short", words, &evidence, advice))
     }
 
     /// A consumer got as far as one record, asked for it again, and left. Nothing has moved since.
@@ -316,10 +323,20 @@ impl<'a> Case<'a> {
     }
 
     fn redelivery(&self) -> Option<Concern> {
+        // What such a member had fetched beyond its commit, it had not processed.
+        if self
+            .evidence
+            .members
+            .departures
+            .back()
+            .is_some_and(Departure::committed_at_close)
+        {
+            return None;
+        }
         let evidence = self
             .fresh_starts()
             .find_map(|(it, _)| notes::overlap(it, self.now))?;
-        let words = "got uncommitted records again after a restart or rebalance";
+        let words = "may have processed records twice after a restart or rebalance";
         Some(self.concern(Rank::Note, "redelivered", words, &evidence, COMMIT_ADVICE))
     }
 

@@ -274,7 +274,7 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
     let gets_nothing = start.ahead == 0 && case.writers.iter().all(|it| it.seen.get() <= began);
     let has_skipped = start.skipped > start.ahead && (gets_nothing || client.is_connected());
     let words = format!(
-        "has a consumer that started at the end, and skipped {}",
+        "has a consumer that started at or near the end, and skipped {}",
         counted(start.skipped, "older record")
     );
     finding.brief(

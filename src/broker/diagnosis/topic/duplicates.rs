@@ -109,7 +109,7 @@ fn several_groups(case: &Case<'_>) -> Option<Finding> {
         let Some((one, other)) = numbered_groups(case) else {
             return finding;
         };
-        let words = format!("is read under a new group.id by each instance or start, such as {one} and {other}");
+        let words = format!("may be read under a new group.id by each instance or start, such as {one} and {other}");
         finding
             .advise("Give all instances of an application the same, fixed group.id.")
             .brief(Rank::Notice, &words)

@@ -93,7 +93,7 @@ impl<F: Fs> Broker<F> {
         ));
         if matches!(diagnosis.cause, Cause::FallingBehind | Cause::CatchingUp) {
             diagnosis.detail = Some(format!(
-                "the hot key \"{}\" puts most of the load on {topic}/{number}",
+                "the hot key \"{}\" has most of the records of {topic}/{number}",
                 key.text
             ));
             diagnosis.advice = Some(HOT_KEY_ADVICE.to_owned());

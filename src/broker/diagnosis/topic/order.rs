@@ -133,7 +133,7 @@ fn split_reason(keys: &[&Key], count: u32, recorded_before: Option<u32>) -> (Str
     // Only the places are known, and a copy leaves the same ones as an addition before a restart.
     let mut counts = 1..count.min(EARLIER_PARTITIONS_MAX);
     if let Some((before, (one, other))) = counts.find_map(|it| Some((it, fitting(it)?))) {
-        if one != other {
+        if one != other && before > 1 {
             return (two_partitioners(one, other), PARTITIONER_ADVICE);
         }
         let reason = format!(
@@ -295,7 +295,7 @@ fn skew(case: &Case<'_>) -> Option<Finding> {
     let is_extreme = total >= EXTREME_SKEW_RECORDS_MIN
         && (2 * empty >= rows.len() || largest.records / 4 >= total / 5);
     let is_ranked = case.has_shared_group() && !reason.is_empty() && hot_key(case).is_none();
-    let words = format!("gives some members of a group little or nothing to do.{reason}");
+    let words = format!("has uneven partitions, which can leave members idle.{reason}");
     Some(
         Order
             .fact("uneven_partitions", text)
@@ -345,7 +345,7 @@ fn backwards(case: &Case<'_>) -> Option<Finding> {
             .advise("Send each key from one producer and thread, with enable.idempotence=true.")
             .brief(
                 rank,
-                &format!("stores older {records} after newer ones: {reason}"),
+                &format!("stores older {records} after newer ones, probably because {reason}"),
             ),
     )
 }

@@ -177,9 +177,19 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
         })
     };
     let advice = "Check the producer's clock, and that it sends milliseconds. To refuse such records, lower message.timestamp.after.max.ms.";
-    if let Some(record) = case.scan.newest_roll_base.and_then(describe) {
+    // Segments roll on time if the later records are just as far ahead.
+    let is_outlier = |(base_ms, partition): &(i64, u32)| {
+        let last_ms = case.sample.last_times.get(partition);
+        last_ms.is_some_and(|ms| base_ms.saturating_sub(*ms) > CLOCK_SKEW_MS)
+    };
+    if let Some(record) = case
+        .scan
+        .newest_roll_base
+        .filter(is_outlier)
+        .and_then(describe)
+    {
         let text = format!(
-            "{record} It begins the active segment, so segment.ms counts from that time. While writes continue, retention by time cannot delete that segment."
+            "{record} It begins the active segment, so segment.ms counts from that time. While records with earlier timestamps follow, the segment stays active for longer."
         );
         let advice = format!("To end the segment sooner, lower segment.bytes. {advice}");
         return Some(
@@ -188,7 +198,7 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
                 .advise(&advice)
                 .brief(
                     Rank::Notice,
-                    "has timestamps in the future, which delay retention",
+                    "has timestamps in the future, which keep a segment from rolling and so delay retention",
                 ),
         );
     }
@@ -200,7 +210,10 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
         Lifetime
             .warning("future_timestamps", text)
             .advise(advice)
-            .brief(Rank::Notice, "has timestamps in the future"),
+            .brief(
+                Rank::Notice,
+                "has timestamps in the future, which mislead lookups by time",
+            ),
     )
 }
 
@@ -272,7 +285,7 @@ fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
             "Divide the limit by the number of partitions.".to_owned(),
         ),
         _ => (
-            "only whole segments are deleted, and newer records share their segment",
+            "only whole segments are deleted",
             format!(
                 "Lower {setting}: a segment stays active until {}.",
                 roll_limits(config)

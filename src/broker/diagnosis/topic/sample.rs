@@ -63,6 +63,8 @@ pub(super) struct Sample {
     pub(super) lone_transactions: u64,
     /// The lowest and the highest timestamp.
     pub(super) times: Option<(i64, i64)>,
+    /// The timestamp of the last record of each partition.
+    pub(super) last_times: HashMap<u32, i64>,
     pub(super) values: HashSet<u64>,
     /// The sum of the numbers of keys in each partition.
     pub(super) placements: u64,
@@ -103,6 +105,10 @@ impl Sample {
                 self.add(partition, &stored, batch);
             }
         }
+        self.last_times.extend(
+            self.previous
+                .map(|((number, _), timestamp)| (number, timestamp)),
+        );
         Ok(read.next_offset.max(start + 1))
     }
 

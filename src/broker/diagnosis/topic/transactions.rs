@@ -97,7 +97,7 @@ fn aborted(case: &Case<'_>) -> Option<Finding> {
                 .advise("If they are missing, check that the producer commits, and in time.")
                 .brief(
                     rank,
-                    "hides records from consumers, because most of its transactions were aborted",
+                    "has many aborted records, which read_committed consumers never get",
                 ),
         );
     };
