@@ -340,10 +340,10 @@ impl Policy {
         let user = self.users.get_mut(&*new.user)?;
         let salt = &user.credentials.get(&new.mechanism)?.salt;
         let is_stored = |it: &ScriptPassword| it.stored_salt(&self.secret) == *salt;
-        let is_unchanged = is_stored(new);
-        if is_unchanged
-            || history.script.iter().any(is_stored) && history.revocation_of(new).is_none()
-        {
+        // The last script's password is marked as replaced only after this.
+        let is_edited =
+            history.revocation_of(new).is_none() && !history.named().any(|it| it.is_same(new));
+        if is_stored(new) || is_edited && history.script.iter().any(is_stored) {
             history.revoke(new.mechanism, Revocation::Replaced);
             user.remove_credential(new.mechanism);
             history

@@ -194,7 +194,25 @@ def seeds():
     return map(int, os.environ.get("SEED", "1").split(","))
 
 
+def late_password_survives_an_unchanged_script() -> None:
+    with sequences(0, 1) as (run, _):
+        (user,) = run.users
+        old, new = user.new_password(), user.new_password()
+        run.script[user] = {MECHANISMS[0]: old}
+        run.edit_settings((), 0)
+        run.run_script(formats=True)
+        run.start()
+        run.container.run("kafka-configs", "--zookeeper=none", "--alter", "--user", user.name, add_config({MECHANISMS[0]: new}))
+        user.run_script_late({MECHANISMS[0]: new})
+        run.container.close()
+        run.run_script(formats=True)
+        run.start()
+        assert user.in_kafka(MECHANISMS[0]) == new
+        run.check()
+
+
 def against_model():
+    late_password_survives_an_unchanged_script()
     rounds = int(os.environ.get("ROUNDS", "6"))
     for seed in seeds():
         with sequences(seed, 4) as (run, _):

@@ -90,7 +90,7 @@ class User:
         """For a script that names any user; `script` has the passwords of this one."""
         for mechanism, password in script.items():
             stored = self.stored.get(mechanism)
-            is_new = all(password != revoked for _, revoked in self.revoked_script)
+            is_new = password != self.script.get(mechanism) and all(password != revoked for _, revoked in self.revoked_script)
             is_from_late_command = stored and (mechanism, stored) in self.revoked_script
             if is_from_late_command and (password == stored or is_new) and not has_own_rules:
                 self.delete(mechanism)
