@@ -129,7 +129,8 @@ impl Failures {
     }
 }
 
-/// Besides Kafka's retriable errors, those that mean that the client's view is stale. The next session finds their cause.
+/// Besides Kafka's retriable errors, those that mean that the client's view is stale. The next
+/// session finds their cause.
 const RETRIABLE: &[ErrorCode] = &[
     ErrorCode::BROKER_NOT_AVAILABLE,
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,

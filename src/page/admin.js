@@ -42,7 +42,7 @@ export function clients(/** @type {View} */ { main, signal }) {
   }, null);
   /** @type {Client[]} */
   let known = [];
-  /** @type {import('./attention.js').Refused[]} */
+  /** @type {Refused[]} */
   let refusals = [];
   const refused = h('section');
   all.element.hidden = true;

@@ -1,4 +1,5 @@
-// A topic's short answer, its clients, and all of `topics explain`. The broker reads records for it, so the view loads only on request.
+// A topic's short answer, its clients, and all of `topics explain`. The broker reads records for
+// it, so the view loads only on request.
 
 import { answerSection } from './answer.js';
 import { Refusal, insist } from './api.js';

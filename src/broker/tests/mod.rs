@@ -12,7 +12,8 @@
 //! - `topics`: `auto.create.topics.enable`, `num.partitions`
 //! - `consumer_groups`: `group.consumer.heartbeat.interval.ms`
 //! - `tests/commands/queue.rs`: `group.consumer.session.timeout.ms`, `group.share.*`
-//! - `tests/server/kafka/activity.rs`: `group.min.session.timeout.ms`, `group.max.session.timeout.ms`
+//! - `tests/server/kafka/activity.rs`: `group.min.session.timeout.ms`,
+//!   `group.max.session.timeout.ms`
 //! - `tests/server/groups.rs`: `offsets.retention.minutes`
 //! - `src/sim/workloads/transactions/rules/mod.rs`: `transaction.max.timeout.ms`, `transactional.id.expiration.ms`
 //! - `src/sim/workloads/rot`: `log.verify.enable`, `log.verify.initial.delay.ms`
