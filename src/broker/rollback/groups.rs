@@ -9,7 +9,9 @@
 //! - A group has lost its only commits, and starts at `latest`. It may look like a new group, so
 //!   for all groups that means the end of the log at the rollback.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::hash::{BuildHasher, BuildHasherDefault, Hash};
+
+use siphasher::sip::SipHasher13;
 
 use super::{ENTRIES_MAX, WATCH_MS};
 use crate::api::{ConnectionId, FetchPart, Now, PartitionKey};
@@ -31,8 +33,9 @@ const MEMBERS_MAX: usize = 32;
 /// The time that a member has to look up its first offset.
 const RESET_MS: i64 = 30_000;
 
+/// The file stores these values, so the algorithm must not change with the standard library.
 pub(in crate::broker) fn hash(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+    BuildHasherDefault::<SipHasher13>::new().hash_one(value)
 }
 
 impl<F: Fs> Store<F> {
