@@ -13,7 +13,8 @@ use crate::storage::Error;
 use crate::storage::names::{TXN_INDEX, segment_file};
 
 impl<F: Fs> Log<F> {
-    /// The first offset of the oldest transaction that is open or in doubt, or the high watermark if there is none. Never below the log start.
+    /// The first offset of the oldest transaction that is open or in doubt, or the high watermark
+    /// if there is none. Never below the log start.
     #[inline]
     pub(crate) fn last_stable_offset(&self) -> i64 {
         let end = self
@@ -52,6 +53,28 @@ impl<F: Fs> Log<F> {
             .open()
             .get(&producer_id)
             .copied()
+    }
+
+    /// Whether a repair may restore batches of transactions that this log does not know.
+    pub(crate) fn may_hide_transactions(&self) -> bool {
+        self.producers.transactions.skipped.is_some() || self.health.is_damaged
+    }
+
+    /// Requires a marker of this producer even if none of its batches is readable.
+    pub(crate) fn expect_marker(&mut self, producer_id: i64) {
+        self.producers.transactions.maybe_open.insert(producer_id);
+    }
+
+    /// Whether the transaction of this producer and epoch still needs its marker.
+    pub(crate) fn lacks_marker(&self, producer: ProducerEpoch) -> bool {
+        match self.open_transaction(producer.id) {
+            Some(open) => open.producer == producer,
+            None => self
+                .producers
+                .transactions
+                .maybe_open
+                .contains(&producer.id),
+        }
     }
 
     /// The known producers, each with its last sequence number and timestamp.

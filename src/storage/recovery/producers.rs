@@ -420,9 +420,9 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Calls `show` for a segment's batches and lost offsets, from an offset until it breaks. Returns
-    /// the bytes of these batches. A segment of another format is read only if damage hides its
-    /// format, or if the caller `has_open` transactions.
+    /// Calls `show` for a segment's batches and lost offsets, from an offset until it breaks.
+    /// Returns the bytes of these batches. A segment of another format is read only if damage hides
+    /// its format, or if the caller `has_open` transactions.
     fn each_batch(
         &self,
         view: &View<'_, F>,

@@ -273,7 +273,7 @@ impl Scan {
                     }
                 }
                 Step::Damage(bad) => {
-                    self.damage(base, bad, window.slice(bad.position, MARKER_BYTES)?)
+                    self.damage(base, bad, window.slice(bad.position, MARKER_BYTES)?);
                 }
             }
         }
@@ -289,7 +289,8 @@ impl Scan {
         {
             return;
         }
-        // The header of a damaged batch is usually intact, and may be all there is of its transaction so far.
+        // The header of a damaged batch is usually intact, and may be all there is of its
+        // transaction so far.
         if let Ok(head) = BatchHead::parse(remains) {
             if is_data_batch(&head, &bad) {
                 self.without_marker = bad.offset..bad.next_offset;
@@ -434,7 +435,8 @@ impl Scan {
         }
     }
 
-    /// Reports the loss of a producer's open transaction. One that `has_ended` gets a commit marker, or is in doubt.
+    /// Reports the loss of a producer's open transaction. One that `has_ended` gets a commit
+    /// marker, or is in doubt.
     fn report(&mut self, id: i64, has_ended: bool) {
         let Some(scanned) = self.open.get_mut(&id) else {
             return;

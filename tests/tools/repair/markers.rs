@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::{duplicate, expect, files, made_by, ok, put, repair_from, session, transact, zero};
+use crate::harness::{Client, Server};
 use crate::setup::{Dir, edit, str};
 
 const BATCH: usize = 111;
@@ -104,4 +105,127 @@ fn a_partial_repair_keeps_the_proof_of_a_newer_commit() {
     repair_from(1, &dir, &backup);
     expect(0, &["repair", str(&dir.data), "--yes"]);
     assert_eq!(read(&dir, 0), "pCCppCn");
+}
+
+/// A Kafka producer of `orders` with the transactional id `shop`.
+struct Producer {
+    client: Client,
+    id_and_epoch: Vec<u8>,
+}
+
+impl Producer {
+    const ID: &[u8] = b"\0\x04shop";
+    const PARTITION: &[u8] = b"\0\0\0\x01\0\x06orders\0\0\0\x01\0\0\0\0";
+    const TIMEOUT: [u8; 4] = 600_000_i32.to_be_bytes();
+
+    /// Aborts the open transaction of its predecessor.
+    fn init(server: &Server) -> Self {
+        let mut client = server.client();
+        let response = call(&mut client, 22, 0, &[Self::ID, &Self::TIMEOUT]);
+        assert_eq!(response[4..6], [0, 0]);
+        Self {
+            client,
+            id_and_epoch: response[6..].to_vec(),
+        }
+    }
+
+    /// Begins a transaction with one record.
+    fn send(&mut self, value: u8) {
+        call(
+            &mut self.client,
+            24,
+            0,
+            &[Self::ID, &self.id_and_epoch, Self::PARTITION],
+        );
+        // Attributes, last offset delta, timestamps, producer, sequence, count and the record.
+        let checked = [
+            &[0, 0x10][..],
+            &[0; 20],
+            &self.id_and_epoch,
+            &[0; 4],
+            &1_i32.to_be_bytes(),
+            &[14, 0, 0, 0, 1, 2, value, 0],
+        ]
+        .concat();
+        let crc = crc32c::crc32c(&checked).to_be_bytes();
+        let batch = sized(&[&[0; 8], &sized(&[&[0, 0, 0, 0, 2], &crc, &checked])]);
+        let request = [
+            Self::ID,
+            &[0xff; 2],
+            &Self::TIMEOUT,
+            Self::PARTITION,
+            &batch,
+        ];
+        let response = call(&mut self.client, 0, 3, &request);
+        assert_eq!(response[Self::PARTITION.len()..][..2], [0, 0]);
+    }
+
+    fn commit(&mut self) {
+        let response = call(
+            &mut self.client,
+            26,
+            0,
+            &[Self::ID, &self.id_and_epoch, &[1]],
+        );
+        assert_eq!(response[4..], [0, 0]);
+    }
+}
+
+/// The parts, preceded by their total size.
+fn sized(parts: &[&[u8]]) -> Vec<u8> {
+    let bytes = parts.concat();
+    [
+        &u32::try_from(bytes.len()).unwrap().to_be_bytes()[..],
+        &bytes,
+    ]
+    .concat()
+}
+
+/// Sends a Kafka request, and returns the body of the response.
+fn call(client: &mut Client, api: u8, version: u8, body: &[&[u8]]) -> Vec<u8> {
+    client.send(sized(&[&[0, api, 0, version], &[0; 6], &body.concat()]));
+    let size = u32::from_be_bytes(client.bytes(4).try_into().unwrap());
+    client.bytes(size as usize).split_off(4)
+}
+
+#[test]
+fn an_open_transaction_that_lost_all_its_batches_keeps_its_own_outcome() {
+    for (commits, expected) in [(false, "ppp2"), (true, "p1pp")] {
+        let dir = Dir::new();
+        let start = || Server::start(&dir.data, &["--config=retention.ms=-1"]);
+        let server = start();
+        let mut client = server.client();
+        ok(
+            &mut client,
+            "CREATE orders record.version=3 index.interval.bytes=1",
+        );
+        put(&mut client, "orders", 0..1, "plain");
+        let mut first = Producer::init(&server);
+        first.send(b'1');
+        put(&mut client, "orders", 1..3, "plain");
+        assert!(server.stop().success());
+        let backup = made_by("backup", &dir);
+        // As after a crash, no snapshot knows the transaction.
+        fs::remove_file(dir.file("producers")).unwrap();
+        let end = fs::read(dir.log(0)).unwrap().len() - 2 * BATCH;
+        zero(&dir.log(0), BATCH..end);
+        session(&dir, |_| {});
+
+        let server = start();
+        if commits {
+            first.client = server.client();
+            first.commit();
+        }
+        // The next transaction has the other outcome.
+        let mut second = Producer::init(&server);
+        second.send(b'2');
+        if commits {
+            Producer::init(&server);
+        } else {
+            second.commit();
+        }
+        assert!(server.stop().success());
+        repair_from(0, &dir, &backup);
+        assert_eq!(read(&dir, 0), expected);
+    }
 }

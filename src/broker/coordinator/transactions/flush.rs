@@ -358,8 +358,7 @@ impl<F: Fs> Store<F> {
     /// Nothing is known about an offline partition, so it may lack one.
     pub(super) fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
         self.partitions.get(key).is_some_and(|found| {
-            let open = found.log.open_transaction(decision.producer.id);
-            found.log.is_offline() || open.is_some_and(|open| open.producer == decision.producer)
+            found.log.is_offline() || found.log.lacks_marker(decision.producer)
         })
     }
 }

@@ -39,6 +39,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let mut states: Vec<_> = states.into_iter().collect();
         states.order_by(|(a, _), (b, _)| a.cmp(b));
         for (id, (mut txn, updated_ms)) in states {
+            self.store.expect_markers(&txn);
             txn.keep_connection(old.get(&id));
             owners.insert(txn.producer.id, Rc::clone(&id));
             let (decision, has_offsets) = (txn.decision, !txn.offsets.is_empty());
@@ -179,6 +180,28 @@ impl<F: Fs> Coordinator<'_, F> {
 }
 
 impl<F: Fs> Store<F> {
+    /// Whether damage may hide batches. Once repaired, they would lack a marker, and be aborted or
+    /// take the outcome of their producer's next transaction.
+    fn may_hide(&self, key: PartitionKey) -> bool {
+        self.log(key)
+            .is_some_and(crate::storage::Log::may_hide_transactions)
+    }
+
+    /// Makes a stored transaction end with a marker in each of its damaged partitions.
+    fn expect_markers(&mut self, txn: &Transaction) {
+        let producer = txn
+            .decision
+            .map_or(txn.producer, |decision| decision.producer);
+        for (topic, number) in &txn.partitions {
+            if let Some(key) = self.partition_key(topic, *number)
+                && self.may_hide(key)
+                && let Some(found) = self.partitions.get_mut(key)
+            {
+                found.log.expect_marker(producer.id);
+            }
+        }
+    }
+
     /// Drops the finished parts of a decided transaction. The record of an idle id still lists them, and they count against no limit.
     fn drop_finished(&self, txn: &mut Transaction) {
         let Some(decision) = txn.decision else { return };
@@ -189,7 +212,9 @@ impl<F: Fs> Store<F> {
         let is_unfinished = |(topic, number): &(Rc<str>, u32)| {
             self.check_served(topic.as_bytes()).is_err()
                 || self.partition_key(topic, *number).is_some_and(|key| {
-                    self.lacks_marker(key, decision) || self.has_unsynced_transaction(key)
+                    self.lacks_marker(key, decision)
+                        || self.has_unsynced_transaction(key)
+                        || self.may_hide(key)
                 })
         };
         txn.partitions = std::mem::take(&mut txn.partitions)

@@ -75,6 +75,8 @@ pub(in crate::storage) struct Transactions {
     pub(in crate::storage) in_doubt: Option<Range<i64>>,
     /// Damage that a replay has skipped. This state may lack the batches that a repair restores.
     pub(in crate::storage) skipped: Option<i64>,
+    /// Producers whose open transaction damage may hide, until their next marker.
+    pub(in crate::storage) maybe_open: BTreeSet<i64>,
     /// Marker offset and first offset of transactions whose marker readers cannot see yet.
     unpublished: VecDeque<(i64, i64)>,
     pub(in crate::storage) indexes: BTreeMap<i64, TxnIndex>,
@@ -115,6 +117,7 @@ impl Transactions {
         let Some(outcome) = event.outcome else {
             return self.begin(event.producer, offset);
         };
+        self.maybe_open.remove(&event.producer.id);
         let Some(OpenTxn { first_offset, .. }) = self.open.remove(&event.producer.id) else {
             return;
         };
