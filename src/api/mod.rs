@@ -62,8 +62,8 @@ pub use listings::{
 };
 #[cfg(feature = "broker")]
 pub(crate) use small_list::SmallList;
-pub(crate) use text::escaped;
 pub use text::{QUOTED_BYTES_MAX, counted, escape, quoted};
+pub(crate) use text::{escaped, offsets_text};
 pub(crate) use transactions::{
     ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,
 };

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
-use super::quoted;
 use super::share::{DEAD_LETTER_HEADER_PREFIX, REPLAY_GROUP_SUFFIX};
+use super::{offsets_text, quoted};
 use crate::ordered::CollectTree;
 
 /// A record of the dead-letter topic.
@@ -184,8 +184,8 @@ impl<E> Replay<E> {
         if *read_end < state.earliest && self.pending.is_empty() && self.blocker.is_none() {
             self.skipped += 1;
             (self.report_skip)(&format!(
-                "offsets {read_end} to {} of {topic}/{partition} were deleted before they were replayed",
-                state.earliest - 1
+                "the records at {} of {topic}/{partition} were deleted before they were replayed",
+                offsets_text(*read_end, state.earliest - 1)
             ));
             *read_end = state.earliest;
         }

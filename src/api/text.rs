@@ -24,6 +24,14 @@ pub(crate) fn escaped(value: &[u8]) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
+/// An inclusive range: `offset 4`, `offsets 4 to 7`.
+pub(crate) fn offsets_text(first: i64, last: i64) -> String {
+    if first == last {
+        return format!("offset {first}");
+    }
+    format!("offsets {first} to {last}")
+}
+
 /// A number and its noun in the form that fits: `1 record`, `2 records`, `0 batches`.
 #[must_use]
 pub fn counted(count: impl Display, noun: &str) -> String {

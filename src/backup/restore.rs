@@ -22,8 +22,7 @@ use crate::storage::data_dir::security::SCRIPT_USERS;
 use crate::storage::data_dir::settings::StoredSettings;
 use crate::text::printable;
 
-const ADVICE: &str = "\
-Stop these clients before you start the broker, and start them again afterwards:
+const ADVICE: &str = "
   - Kafka consumers that assign partitions themselves: they may skip new records
   - producers whose schemas are newer than the backup: they must register them again
   - stream processors and mirrors: their own state is ahead of the topics, so reset it
@@ -48,6 +47,8 @@ pub(crate) struct Restore<'a> {
     /// The data directory, which must be missing or empty.
     pub(crate) dir: &'a Path,
     pub(crate) allow_damage: bool,
+    /// Whether the broker starts right after the restore.
+    pub(crate) is_at_startup: bool,
     pub(crate) console: Console,
 }
 
@@ -161,7 +162,12 @@ impl Restore<'_> {
             }
             _ => warn(NO_SETTINGS),
         }
-        print(&format!("\n{ADVICE}"));
+        let action = if self.is_at_startup {
+            "Restart these clients now if they are still running"
+        } else {
+            "Stop these clients before you start the broker, and start them again afterwards"
+        };
+        print(&format!("\n{action}:{ADVICE}"));
         if totals.damaged > 0 {
             warn(&format!(
                 "the restored directory is damaged: run `mini-broker repair` on {dir} before you start the broker"

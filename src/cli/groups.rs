@@ -370,7 +370,7 @@ impl Reset {
                 && !self.dry_run
             {
                 return Err(Failure::Failed(format!(
-                    "{owner} consumes {topic}/{} in group {}: stop the group's consumers, or use --force (their next commit overwrites the new offset)",
+                    "{owner} consumes {topic}/{} in group {}: stop the group's consumers, or use --force (their next commit overwrites the new offset). A killed consumer stays in the group until its session times out",
                     ends.partition,
                     quoted(self.group.as_bytes())
                 )));

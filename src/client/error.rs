@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::addr::Address;
-use crate::api::{ErrorCode, messages};
+use crate::api::{ErrorCode, messages, offsets_text};
 
 /// The word of the refusal with which a consumer reports that it skips an offline partition. No broker sends it.
 const PARTITION_OFFLINE: &str = "PARTITION_OFFLINE";
@@ -190,8 +190,8 @@ impl fmt::Display for Error {
                 next,
             } => write!(
                 f,
-                "{topic}/{partition} is damaged: offsets {offset} to {} cannot be read",
-                next - 1
+                "{topic}/{partition} is damaged: {} cannot be read",
+                offsets_text(*offset, next - 1)
             ),
             Self::Reset {
                 topic,

@@ -13,6 +13,7 @@ use super::placement::{History, InFlight, Placement, Producer, Role};
 use super::state::State;
 use super::topics::{TopicPlan, foreign_records};
 use super::{Session, TARGET, wall_ms};
+use crate::api::offsets_text;
 use crate::format::batch::BatchHead;
 use crate::kafka_client::{
     Bound, Cause, Cluster, Error, FETCH_BYTES, Failures, Partition, Refusal, Result, request_bytes,
@@ -170,13 +171,6 @@ impl Chunk {
         }
         messages
     }
-}
-
-pub(super) fn offsets_text(first: i64, last: i64) -> String {
-    if first == last {
-        return format!("offset {first}");
-    }
-    format!("offsets {first} to {last}")
 }
 
 impl Session<'_> {
@@ -647,9 +641,8 @@ impl Session<'_> {
                 let map = OffsetMap::at(start, cursor.target_end);
                 let write = Write::new(map, Vec::new(), placement);
                 self.state.fail(format!(
-                    "the source deleted offsets {} to {} of {source} before they were copied; raise its retention, or mirror more often",
-                    cursor.position,
-                    start - 1
+                    "the source deleted {} of {source} before the mirror got there; raise its retention, or mirror more often",
+                    offsets_text(cursor.position, start - 1)
                 ));
                 chunks.push(Chunk {
                     source: source.clone(),

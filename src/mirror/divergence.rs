@@ -5,11 +5,12 @@
 use std::collections::HashMap;
 
 use super::batches::{Digest, Fetched};
-use super::copy::{Cursor, offsets_text};
+use super::copy::Cursor;
 use super::placement::{History, LastRead, Placement};
 use super::reader::Reader;
 use super::topics::foreign_records;
 use super::{SOURCE, Session, TARGET};
+use crate::api::offsets_text;
 use crate::kafka_client::{Bound, Cluster, Error, FETCH_BYTES, Failures, Partition, Result};
 use crate::ordered::{SharedSort, SortedPairs};
 

@@ -261,7 +261,7 @@ fn damage_is_told_once_and_reading_goes_on_behind_it() {
     }
     let expected: Vec<i64> = (0..100).filter(|n| *n != 50).collect();
     assert_eq!(found, expected);
-    assert_eq!(skips, ["t/0 is damaged: offsets 50 to 50 cannot be read"]);
+    assert_eq!(skips, ["t/0 is damaged: offset 50 cannot be read"]);
 
     let options = ConsumerOptions {
         check_crcs: false,

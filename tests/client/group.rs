@@ -260,7 +260,7 @@ fn damage_is_told_once_and_consumption_goes_on_behind_it() {
         }
     }
     assert_eq!(found, [0, 1, 2, 3, 5, 6, 7, 8, 9]);
-    assert_eq!(skips, ["t/0 is damaged: offsets 4 to 4 cannot be read"]);
+    assert_eq!(skips, ["t/0 is damaged: offset 4 cannot be read"]);
     consumer.commit().unwrap();
     assert_eq!(committed(&broker), [Some(10)], "the damage is behind it");
 }

@@ -287,7 +287,7 @@ fn damage_is_told_and_the_rest_is_printed() {
     assert_eq!((ended.code, ended.text().as_str()), (1, "aaaa\ncccc\n"));
     assert_eq!(
         ended.err,
-        "mini-broker: t/0 is damaged: offsets 1 to 1 cannot be read\n"
+        "mini-broker: t/0 is damaged: offset 1 cannot be read\n"
     );
 }
 

@@ -261,7 +261,11 @@ const BOTH: [&[&str]; 2] = [&["consume", "t"], &["consume", "t", "--group", "g"]
 
 #[test]
 fn the_end_is_reached_where_the_last_records_are_damaged() {
-    for (first_bad, printed) in [(2, "aaaa\nbbbb\n"), (1, "aaaa\n"), (0, "")] {
+    for (first_bad, lost, printed) in [
+        (2, "offset 2", "aaaa\nbbbb\n"),
+        (1, "offsets 1 to 2", "aaaa\n"),
+        (0, "offsets 0 to 2", ""),
+    ] {
         let dir = tempfile::tempdir().unwrap();
         damage(dir.path(), first_bad);
         let broker = Broker::builder().directory(dir.path()).start().unwrap();
@@ -272,8 +276,7 @@ fn the_end_is_reached_where_the_last_records_are_damaged() {
                 (1, printed),
                 "{args:?}"
             );
-            let told =
-                format!("mini-broker: t/0 is damaged: offsets {first_bad} to 2 cannot be read\n");
+            let told = format!("mini-broker: t/0 is damaged: {lost} cannot be read\n");
             assert_eq!(ended.err, told, "{args:?}");
         }
     }

@@ -453,7 +453,7 @@ fn a_replay_names_deleted_and_refused_letters_and_reads_a_former_topic_on_reques
     let replay = || run(&broker, &["queues", "replay", "q", "--dead-letter", "old"]);
     let first = replay();
     assert_eq!((first.code, first.text().as_str()), (1, "t\t0\t1\n"));
-    for text in ["offsets 0 to 0 of old/0 were deleted", "letter at offset 2"] {
+    for text in ["offset 0 of old/0 were deleted", "letter at offset 2"] {
         assert!(first.err.contains(text), "{first:?}");
     }
     ask(&broker, "ALTER t max.message.bytes=default");

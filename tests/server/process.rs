@@ -221,7 +221,7 @@ fn a_start_names_the_offsets_of_a_missing_last_segment() {
     }
     let server = Server::start(&data_dir, &[]);
     let log = server.log();
-    let missing = "t/0: offsets 4 to 4 are missing after the end of 00000000000000000002.log; readers continue at offset 5";
+    let missing = "t/0: the records at offset 4 are missing after the end of 00000000000000000002.log; readers continue at offset 5";
     assert!(log.contains(missing), "{log}");
     assert!(!log.contains("cut 0 bytes"), "{log}");
 }

@@ -53,7 +53,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has damaged data"
-          description: "Readers stop at it or skip it, or a partition is offline. Run `mini-broker repair DIR --from BACKUP`. The alert ends with a restart after the repair."
+          description: "Readers stop at it or skip it, or a partition is offline. Stop the broker and run `mini-broker repair DIR --from BACKUP --yes`. The alert ends with a restart after the repair."
 
       # Allows for a nightly backup. One that failed or found damage raises MiniBrokerWarning.
       - alert: MiniBrokerBackupOld

@@ -49,6 +49,7 @@ pub(crate) fn prepare(
     let target = Restore {
         dir,
         allow_damage: false,
+        is_at_startup: true,
         console,
     };
     download::restore(&*store, &catalog, Selection::default(), &target).map_err(|error| {

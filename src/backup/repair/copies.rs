@@ -38,7 +38,7 @@ pub(super) trait BackupCopy {
 /// The copies of a backup, newest first.
 pub(crate) struct Copies<'a>(pub(super) Vec<Box<dyn BackupCopy + 'a>>);
 
-const NO_BACKUP: &str = "holds no backup; give the same location as to `mini-broker backup`";
+const NO_BACKUP: &str = "holds no backup; give the whole location, exactly as you gave it to --backup or to `mini-broker backup`";
 
 impl<'a> Copies<'a> {
     /// A single copy, or a directory of copies.

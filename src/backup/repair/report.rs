@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::api::offsets_text;
 use crate::backup::files::at;
 use crate::backup::now_ms;
 use crate::fs::disk::DiskFs;
@@ -72,10 +73,8 @@ impl Report {
 pub(super) fn offsets(from: i64, next: i64) -> String {
     if next == i64::MAX {
         format!("offsets {from} to the log end")
-    } else if next - 1 <= from {
-        format!("offset {from}")
     } else {
-        format!("offsets {from} to {}", next - 1)
+        offsets_text(from, from.max(next - 1))
     }
 }
 

@@ -67,6 +67,7 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let target = args.dir.as_deref().map(|dir| Restore {
         dir,
         allow_damage: args.allow_damage,
+        is_at_startup: false,
         console: CONSOLE,
     });
     let damaged = match (object_location(&args.copy)?, target) {
@@ -112,7 +113,7 @@ pub(super) fn read_catalog(
     let catalog = Catalog::read(store).map_err(failed)?;
     if catalog.is_empty() {
         return Err(failed(format!(
-            "found no backup in {location}; give the same location as for the backup"
+            "found no backup in {location}; give the whole location, exactly as you gave it to --backup or to `mini-broker backup`"
         )));
     }
     Ok(catalog)

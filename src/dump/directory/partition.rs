@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::api::counted;
+use crate::api::{counted, offsets_text};
 use crate::dump::transactions::index_faults;
 use crate::fs::Fs;
 use crate::storage::data_dir::{
@@ -150,9 +150,8 @@ impl<F: Fs> Partition<'_, '_, F> {
             return Ok(());
         };
         let what = format!(
-            "the segments with offsets {} to {} are missing, and retention did not delete them; restore them with `mini-broker repair --from`, or accept the loss with `mini-broker repair`",
-            lost.start,
-            lost.end - 1
+            "the segments with {} are missing, and retention did not delete them; restore them with `mini-broker repair --from`, or accept the loss with `mini-broker repair`",
+            offsets_text(lost.start, lost.end - 1)
         );
         self.missing(true, what, Loss::Start(lost))
     }

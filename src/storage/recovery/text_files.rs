@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
+use crate::api::offsets_text;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::append_times::{AppendTimes, last_append_by_file};
 use crate::storage::data_dir::cleaned::Cleaned;
@@ -97,10 +98,9 @@ impl<F: Fs> Opening<'_, F> {
             self.report.damaged += 1;
             self.health.is_damaged = true;
             log::error!(
-                "{} is damaged: the segments with offsets {} to {} are missing; run `mini-broker repair`, with --from if you have a backup",
+                "{} is damaged: the segments with {} are missing; run `mini-broker repair`, with --from if you have a backup",
                 self.label(),
-                lost.start,
-                lost.end - 1
+                offsets_text(lost.start, lost.end - 1)
             );
         } else if !self.health.may_change_files()
             || first_segment::record(&self.context.fs, &self.dir, first_base).is_err()
@@ -115,10 +115,9 @@ impl<F: Fs> Opening<'_, F> {
         let stretch = (missing.start, missing.end);
         self.health.note_named_damage(base, bytes, stretch);
         log::error!(
-            "{}: offsets {} to {} are missing after the end of {base:020}.log; readers continue at offset {}",
+            "{}: the records at {} are missing after the end of {base:020}.log; readers continue at offset {}",
             self.label(),
-            missing.start,
-            missing.end - 1,
+            offsets_text(missing.start, missing.end - 1),
             missing.end
         );
     }
@@ -259,9 +258,9 @@ impl<F: Fs> Opening<'_, F> {
             self.report.torn_bytes += length - good;
             self.health.is_damaged |= !self.is_loss_allowed(false);
             log::error!(
-                "{}: offsets {start} to {} had not reached the disk, and are lost; readers continue at {end}",
+                "{}: the records at {} had not reached the disk, and are lost; readers continue at {end}",
                 self.label(),
-                end - 1
+                offsets_text(start, end - 1)
             );
         }
     }

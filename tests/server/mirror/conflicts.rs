@@ -32,7 +32,7 @@ fn a_delayed_record_and_its_replacement_of_equal_length_are_told_apart() {
             delayed.deliver(pair.target.address);
         }
         request.release();
-        successor.fails_with("deleted offsets 5 to 5");
+        successor.fails_with("deleted offset 5");
         delayed.deliver(pair.target.address);
         pair.mirror("").output(0);
         let expected = if is_delayed_first {
@@ -79,7 +79,7 @@ fn a_record_in_flight_behind_a_deleted_one_is_stored_once() {
         deliver(frame, pair.target.address);
     }
     request.release();
-    successor.fails_with("deleted offsets 1 to 1");
+    successor.fails_with("deleted offset 1");
     assert_eq!(large_records(&pair), ["record-0", "record-1", "record-2"]);
 }
 
@@ -90,8 +90,7 @@ fn a_replaced_mirror_does_not_take_its_successors_acknowledgement_for_its_own() 
     let replaced = pair.mirror("--topic big");
     let request = trap.recv_timeout(TIMEOUT).unwrap();
     run(&pair.source, "topics trim big --before 2");
-    pair.mirror("--topic big")
-        .fails_with("deleted offsets 1 to 1");
+    pair.mirror("--topic big").fails_with("deleted offset 1");
     request.release();
     replaced.fails_with("taken over");
     assert_eq!(large_records(&pair), ["record-0", "record-2"]);

@@ -120,7 +120,7 @@ fn a_key_whose_tombstone_was_trimmed_is_reported_until_the_copy_drops_it() {
     feed(&pair.source, "t --json", TOMBSTONE);
     produce(&pair.source, "t", 5..8);
     run(&pair.source, "topics trim t --before 7");
-    pair.mirror("").fails_with("deleted offsets 6 to 6");
+    pair.mirror("").fails_with("deleted offset 6");
     for flags in ["", "--verify", "--finish"] {
         pair.mirror(flags).fails_with("(1 in all; see offset 5)");
     }

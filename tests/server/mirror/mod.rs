@@ -393,7 +393,7 @@ fn a_delayed_single_record_is_not_mistaken_for_its_replacement() {
     let (successor, request) = pair.hold("value-");
     delayed.deliver(pair.target.address);
     request.release();
-    successor.fails_with("deleted offsets 4 to 4");
+    successor.fails_with("deleted offset 4");
     assert_eq!(
         run(&pair.target, "consume t"),
         "value-4\nvalue-5\nvalue-6\n"

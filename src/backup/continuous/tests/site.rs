@@ -202,6 +202,7 @@ impl Site {
         let target = Restore {
             dir: &site.data,
             allow_damage: false,
+            is_at_startup: false,
             console: CONSOLE,
         };
         let result = restore(
