@@ -268,6 +268,29 @@ fn a_stored_rollback_still_protects_its_groups() {
     assert_eq!(jobs, ["new"], "{}", server.log());
 }
 
+#[test]
+fn a_stored_snapshot_that_skipped_damage_is_valid_until_a_repair() {
+    let (dir, backup) = (fixture("txn-skipped/data"), fixture("txn-skipped/backup"));
+    let start = || Server::start(&dir.data, &["--config=retention.ms=-1"]);
+    let server = start();
+    assert!(!server.log().contains("is rebuilt"), "{}", server.log());
+    assert!(server.stop().success());
+
+    let (code, out, err) = tool(&[
+        "repair",
+        str(&dir.data),
+        "--from",
+        str(&backup.data),
+        "--yes",
+    ]);
+    assert_eq!(code, 1, "{out}{err}");
+    let server = start();
+    assert_eq!(
+        values(&mut server.client(), "READ orders 0"),
+        ["first", "second"]
+    );
+}
+
 /// Starts the volume's broker, without the `--listen` of the harness.
 fn start_container(volume: &Path, variables: &[(&str, &str)]) -> Server {
     let mut command = Command::new("sh");
