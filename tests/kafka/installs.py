@@ -124,6 +124,23 @@ def platform_jars():
     return jars(f"platform-{KAFKA}", [*(("org.apache.kafka", artifact, KAFKA) for artifact in artifacts), logger])
 
 
+def integration_test_jars():
+    """Apache Kafka's integration tests. A test jar does not declare its dependencies."""
+    programs = ("kafka_2.13", "kafka-tools", "kafka-streams-scala_2.13", "kafka-streams-test-utils", "kafka-test-common-runtime", "kafka-test-common-util")
+    tests = ("kafka-clients-integration-tests", "kafka-streams-integration-tests")
+    helpers = ("kafka_2.13", "kafka-clients", "kafka-server-common", "kafka-streams")
+    artifacts = [
+        ("org.junit.jupiter", "junit-jupiter", "5.14.5"),
+        ("org.junit.platform", "junit-platform-launcher", "1.14.5"),
+        ("org.hamcrest", "hamcrest", "3.0"),
+        ("org.mockito", "mockito-core", "5.20.0"),
+        ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.4"),
+        *(("org.apache.kafka", name, KAFKA) for name in programs),
+        *(("org.apache.kafka", name, KAFKA, "test") for name in tests + helpers),
+    ]
+    return jars(f"integration-tests-{KAFKA}", artifacts)
+
+
 def kafka_3_jars():
     """The last Kafka that serves the oldest versions of requests, with its tools."""
     logger = ("org.slf4j", "slf4j-simple", "1.7.36")
@@ -136,7 +153,7 @@ def spring_jars():
 
 
 def jars(name, artifacts):
-    """The class path of some artifacts and all that they need."""
+    """The class path of some artifacts and all that they need. Each is a group, a name, a version and optionally a classifier."""
     libs = os.path.join(place("java"), name)
     done = os.path.join(libs, "done")
     if not os.path.exists(done):
@@ -146,14 +163,14 @@ def jars(name, artifacts):
 
 
 def maven(libs, artifacts):
-    dependency = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
+    dependency = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version><classifier>{}</classifier></dependency>"
     directory = os.path.dirname(libs)
     pom = os.path.join(directory, os.path.basename(libs) + ".xml")
     with open(pom, "w", encoding="utf-8") as file:
         file.write(
             '<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>'
             "<groupId>test</groupId><artifactId>kafka</artifactId><version>1</version><dependencies>"
-            + "".join(dependency.format(*artifact) for artifact in artifacts)
+            + "".join(dependency.format(*artifact, "") for artifact in artifacts)
             + "</dependencies></project>\n"
         )
     copy = ["mvn", "-q", "-B", "-ntp", "-f", pom, "dependency:copy-dependencies", "-DincludeScope=runtime"]

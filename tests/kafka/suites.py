@@ -1,5 +1,6 @@
 """Test suites and programs of others."""
 
+import apache
 import connect
 import diagnosis
 import differential
@@ -55,6 +56,7 @@ ALL = {
     "quix-streams": Suite(streams.quix),
     "mirror": Suite(mirror_command.run),
     "mirror-maker": Suite(mirror.run),
+    "apache-tests": Suite(apache.run),
     "kafka-python-tests": Suite(kafka_python_tests.run),
     "librdkafka": Suite(librdkafka.run),
     "librdkafka-consumer": Suite(lambda: librdkafka.run("consumer")),
