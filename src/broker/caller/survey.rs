@@ -3,18 +3,21 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::Caller;
 use crate::api::{ErrorCode, RequestError, ResourceType, counted, quoted};
 use crate::auth::Operation::{Describe, DescribeConfigs, Read};
 use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
-use crate::broker::{Inspection, Pause, TopicLags};
+use crate::broker::{Inspection, Pause, Refusal, TopicLags};
 use crate::fs::Fs;
 use crate::work::{self, Budget};
 
 const GROUPS_MAX: usize = 1000;
 const TOPICS_MAX: usize = 20;
+/// Running clients are back within this time after a start.
+const RECONNECT_TIME: Duration = Duration::from_mins(2);
 /// More topics than this share the samples of that many.
 const FULL_SAMPLES_MAX: usize = 4;
 
@@ -234,7 +237,18 @@ impl<F: Fs> Caller<'_, F> {
     fn refusal_concerns(&self, survey: &Survey) -> Vec<Concern> {
         let mut seen = HashSet::new();
         let mut found = Vec::new();
-        for refusal in self.refusals() {
+        let broker = self.general();
+        // A restore makes its clients start over, and has its own warning for that.
+        let is_restored = broker.store.restored_warning(self.now()).is_some();
+        let is_expected = |it: &Refusal| {
+            is_restored
+                && it.last.mono <= broker.started().mono + RECONNECT_TIME
+                && matches!(
+                    &*it.subject.error,
+                    "UNKNOWN_MEMBER_ID" | "FENCED_MEMBER_EPOCH"
+                )
+        };
+        for refusal in self.refusals().filter(|it| !is_expected(it)) {
             let subject = &refusal.subject;
             let is_wanted = match (&subject.group, &subject.topic) {
                 _ if !survey.is_named() => true,

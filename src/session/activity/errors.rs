@@ -127,6 +127,9 @@ const ERRORS: &[Row] = &[
     row(Other, &["MESSAGE_TOO_LARGE"]).with_safe_message()
         .reason("the record or batch is too large")
         .fix("send less at once, or raise the limit: `mini-broker topics alter NAME -c max.message.bytes=SIZE`"),
+    row(Other, &["CORRUPT_MESSAGE"])
+        .reason("a record batch is damaged")
+        .fix("if it was read, `mini-broker status` names the partition and its repair; if it was produced, check the client and its network"),
     row(Other, &["RECORD_LIST_TOO_LARGE"])
         .reason("the batch is larger than a segment")
         .fix("lower the producer's batch.size, or raise the topic's segment.bytes"),

@@ -87,9 +87,15 @@ impl<'a> Case<'a> {
             return diagnosis;
         };
         let offset = self.first_unread(partition);
+        let may_skip = diagnosis.is_problem && partition.jobs.is_none();
+        let skip = if may_skip {
+            " If a record is at fault, `groups reset --skip` drops it for this group."
+        } else {
+            ""
+        };
         diagnosis.advice = diagnosis
             .advice
-            .map(|advice| format!("{advice} To see the first uncommitted record:"));
+            .map(|advice| format!("{advice}{skip} To see the first uncommitted record:"));
         diagnosis.names_record = true;
         let command = format!("consume --from {offset} --count 1");
         diagnosis
