@@ -27,6 +27,8 @@ function detailLink(/** @type {Finding} */ finding, /** @type {Subject} */ subje
   return null;
 }
 
+const optionalMessage = (/** @type {?string} */ text) => (text ? message(text) : []);
+
 /** Each part changes separately, so that a selected command survives new figures in the evidence. */
 function showFindings(/** @type {HTMLElement} */ list, /** @type {Finding[]} */ findings, /** @type {Subject} */ subject) {
   renew(list, findings.length, () => findings.map(() => h('li', {}, h('p.cause'), h('p.quiet'), h('p.fix'), h('div'), h('div.detail-link'))));
@@ -34,10 +36,10 @@ function showFindings(/** @type {HTMLElement} */ list, /** @type {Finding[]} */ 
     const [cause, evidence, advice, command, link] = list.children[i].children;
     list.children[i].classList.toggle('problem', finding.severity === 'problem');
     renew(cause, finding.text, message);
-    renew(evidence, finding.evidence, (text) => (text ? message(text) : []));
-    renew(advice, finding.advice, (text) => (text ? message(text) : []));
-    renew(command, finding.command, (line) => (line ? suggestedCommand(line) : []));
-    renew(link, detailLink(finding, subject), (to) => (to ? h('a.quiet', { href: to[0] }, to[1]) : []));
+    renew(evidence, finding.evidence, optionalMessage);
+    renew(advice, finding.advice, optionalMessage);
+    renew(command, finding.command, (/** @type {?string} */ line) => (line ? suggestedCommand(line) : []));
+    renew(link, detailLink(finding, subject), (/** @type {?string[]} */ to) => (to ? h('a.quiet', { href: to[0] }, to[1]) : []));
   }
 }
 
@@ -56,8 +58,8 @@ export function answerSection(/** @type {Subject} */ subject, /** @type {HTMLEle
     showFindings(rest, findings.slice(UNFOLDED), subject);
     more.hidden = findings.length <= UNFOLDED;
     put(label, many(rest.children.length, 'more finding'));
-    renew(notes, answer.notes.map((it) => [it.text, it.advice, it.command]), (all) => all.map(noteLine));
-    renew(omitted, answer.omitted, (text) => (text ? message(text) : []));
+    renew(notes, answer.notes.map((it) => [it.text, it.advice, it.command]), (/** @type {(?string)[][]} */ all) => all.map(noteLine));
+    renew(omitted, answer.omitted, optionalMessage);
   }
   return { element: h('section.short-answer', { 'aria-label': 'Findings' }, summary, extra, first, more, notes, omitted), summary, show };
 }

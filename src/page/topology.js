@@ -31,7 +31,7 @@ function clientBoxes(/** @type {Client[]} */ clients, remark = '') {
  * @returns {Box[]}
  */
 function groupBoxes(overview, diagnosed, findings) {
-  const byName = new Map([...named(overview.groups).map((it) => [it.group, it]), ...diagnosed.map((it) => [unescaped(it.group), it])]);
+  const byName = new Map([...named(overview.groups).map((/** @type {{group: string}} */ it) => [it.group, it]), ...diagnosed.map((it) => [unescaped(it.group), it])]);
   return [...byName].map(([group, { members, lag, cause = '' }]) => ({
     name: groupLabel(group),
     href: toGroup(group),
