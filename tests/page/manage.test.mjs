@@ -113,7 +113,7 @@ test("behind the manual's nginx, records are decoded, commands reach the broker,
   await follow(page.getByRole('link', { name: 'Groups', exact: true }));
   await follow(page.getByRole('link', { name: 'a/b%c' }));
   const form = await fill('Skip one record', { Topic: 'orders' });
-  assert.equal(broker.bash(await form.locator('.command code').textContent()), 'orders\t0\t0\t1\n');
+  assert.equal(broker.bash(await form.locator('.command code').textContent()), 'orders\t0\t0\t1\t0\n');
   await submit('Delete the offsets of a topic', { Topic: 'old' });
   await decide('Delete');
   await reported('Deleted the offsets in old');
