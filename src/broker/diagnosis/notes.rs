@@ -136,7 +136,7 @@ fn skipped(facts: &Facts<'_>) -> Option<String> {
 pub(super) fn resumed(partition: &Partition<'_>) -> Option<String> {
     let (start, end) = (partition.position.last_start?, partition.end);
     (start.committed == Some(end) && start.offset == end && start.preceding() > 0).then(|| format!(
-        "The last consumer resumed {partition} at the committed offset {end}, which is still the end. auto.offset.reset applies only without a committed offset; to read again, use `mini-broker groups reset` or a new group.id."
+        "The last consumer resumed {partition} at the committed offset {end}, which is still the end. auto.offset.reset applies only without a committed offset; to read again, use `mini-broker groups reset` or a new group.id with auto.offset.reset=earliest."
     ))
 }
 

@@ -207,7 +207,7 @@ impl Case<'_> {
         let advice = if is_partly_assigned {
             "Clients notice added partitions only when they refresh their metadata, by default every 5 minutes (metadata.max.age.ms, topic.metadata.refresh.interval.ms). Wait, or restart a consumer."
         } else {
-            "If the members subscribe to different topics, give each application its own group.id: some clients assign only the leader's topics. If the topic is new, wait for metadata.max.age.ms, or restart a consumer."
+            "Some clients assign only the leader's topics. If the members subscribe to different topics, give each application its own group.id, with auto.offset.reset=earliest (KafkaJS: fromBeginning): otherwise a new group skips the waiting records. If the topic is new, wait for metadata.max.age.ms, or restart a consumer."
         };
         let diagnosis = Diagnosis {
             is_problem: stall(partition) >= LATE,

@@ -398,7 +398,7 @@ impl<'a> Case<'a> {
         } else if is_uneven && self.facts.kind == GroupKind::Consumer {
             "Set group.remote.assignor=uniform, and give all members the same subscription."
         } else {
-            "Each partition goes to only one member. To share the work, add partitions; a consumer that needs every record needs its own group.id."
+            "Each partition goes to only one member. To share the work, add partitions; a consumer that needs every record needs its own group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records."
         }
     }
 

@@ -375,7 +375,7 @@ impl<'a> Case<'a> {
             "shared_group_id",
             "may be shared by different applications, which then rebalance each other",
             &evidence,
-            "Give each application its own group.id.",
+            "Give each application its own group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.",
         ))
     }
 
@@ -394,7 +394,7 @@ impl<'a> Case<'a> {
             "shared_group_id",
             "has clients with different names, and each gets only a part of the records",
             &format!("Their ids begin with {first} and {other}."),
-            "An application that needs every record needs its own group.id.",
+            "An application that needs every record needs its own group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.",
         ))
     }
 

@@ -268,7 +268,7 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
             counted(missed, "record")
         );
         return finding
-            .advise("Assign all partitions, or subscribe with a group.id.")
+            .advise("Assign all partitions, or subscribe with a group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
             .brief(Rank::Notice, &words);
     }
     let gets_nothing = start.ahead == 0 && case.writers.iter().all(|it| it.seen.get() <= began);

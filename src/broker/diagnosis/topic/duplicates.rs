@@ -111,7 +111,7 @@ fn several_groups(case: &Case<'_>) -> Option<Finding> {
         };
         let words = format!("may be read under a new group.id by each instance or start, such as {one} and {other}");
         finding
-            .advise("Give all instances of an application the same, fixed group.id.")
+            .advise("Give all instances of an application the same, fixed group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
             .brief(Rank::Notice, &words)
     })
 }
@@ -162,6 +162,6 @@ fn workers_without_group<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<F
         counted(count, "consumer")
     );
     Some(Duplicates.fact("workers_without_group", text)
-        .advise("To share the work, give them the same group.id, and use subscribe(), not assign().")
+        .advise("To share the work, give them the same group.id, and use subscribe(), not assign(). Set auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
         .brief(Rank::Notice, "delivers the same records to several consumers that are in no group"))
 }
