@@ -17,7 +17,7 @@ const TREND_LAG_MIN: u64 = 10;
 const STALL_MIN: Duration = Duration::from_secs(20);
 
 const COMMIT_ADVICE: &str = "That can be intended, as in a reader that fills a cache. Otherwise set enable.auto.commit=true or commit after processing, because each restart begins where auto.offset.reset says.";
-const SLOW_MEMBER_ADVICE: &str = "That member is slower than the others, or its records take longer. Compare its log, host and settings with theirs, and fix or replace it.";
+const SLOW_MEMBER_ADVICE: &str = "That member is slower than the others, or has more work. Compare its log, host and settings with theirs, and fix or replace it.";
 
 impl<'a> Case<'a> {
     /// Whether the consumers still get the records of a partition. True if the broker cannot know.
@@ -354,8 +354,8 @@ impl<'a> Case<'a> {
         let total: u128 = records.iter().sum();
         let own = records.swap_remove(owner);
         let record_percent = (own * 100).checked_div(total)?;
-        // Another member keeps up with nearly as many records.
-        let has_peer = records.iter().any(|other| other * 10 >= own * 9);
+        // Another member keeps up with a similar number of records; keys never spread evenly.
+        let has_peer = records.iter().any(|other| other * 3 >= own * 2);
         (lag_percent >= 80 && has_peer).then(|| {
             format!(
                 "{} has {lag_percent}% of the lag, but only {record_percent}% of the records",
@@ -456,7 +456,11 @@ impl<'a> Case<'a> {
         let (produced, consumed) = (trend.produced, trend.consumed);
         let rates =
             format!("{lag} to go. Per minute, {produced} arrive and {consumed} are consumed.");
-        let mut diagnosis = if self.unread <= trend.usual_lag && !trend.is_outpaced {
+        // A lag that is usual for the whole group can be far too much for one of its members.
+        let members = self.facts.members.saturating_sub(self.idle_members()) as u64;
+        let is_uneven = self.unread.saturating_mul(members) / 2 > trend.usual_lag
+            && self.slow_member().is_some();
+        let mut diagnosis = if self.unread <= trend.usual_lag && !trend.is_outpaced && !is_uneven {
             healthy(Cause::UpToDate, rates)
         } else if (trend.is_growing || trend.is_outpaced) && self.unread > TREND_LAG_MIN {
             self.falling_behind(rates)

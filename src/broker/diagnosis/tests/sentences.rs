@@ -42,7 +42,11 @@ fn a_loop_says_that_the_group_has_never_committed() {
 
 #[test]
 fn a_member_with_most_lag_is_called_slow_only_if_the_load_is_even() {
-    for (owners, is_even) in [([0, 0, 1, 1, 2, 2], true), ([0, 1, 1, 1, 1, 2], false)] {
+    for (owners, is_even) in [
+        ([0, 0, 1, 1, 2, 2], true),
+        ([0, 0, 1, 1, 1, 2], true),
+        ([0, 1, 1, 1, 1, 2], false),
+    ] {
         let mut group = group_of(3, &owners);
         let found = group.is_named(Cause::FallingBehind, |group| {
             group.produce(100);
