@@ -97,8 +97,9 @@ def seaweedfs(directory: Path, is_public: bool = False) -> Iterator[Store]:
 
     try:
         wait_for("SeaweedFS", is_listening)
-        # The first upload also allocates the bucket's volumes.
-        store.rclone("copy", store.ca, f"store:{BUCKET}/first")
+        # The first uploads also allocate the bucket's volumes. Even the second can take 13 seconds.
+        for number in range(4):
+            store.rclone("copy", store.ca, f"store:{BUCKET}/first/{number}")
         yield store
     finally:
         process.kill()
