@@ -75,7 +75,11 @@ def from_store(binary: str, store: Store, directory: Path, kills: bool) -> Itera
 
         def finish() -> None:
             run(*repair)
-            assert segments(machine) == intact and committed(machine) == {0, 2, 4}
+            repaired = segments(machine)
+            assert {path: repaired.pop(path) for path in intact} == intact
+            # A start on the damaged log repeats the marker of a stored commit, in a new segment.
+            assert all(len(added) % MARKER_BYTES == 0 for added in repaired.values())
+            assert committed(machine) == {0, 2, 4}
 
         fill(machine, 0 if kills else BALLAST_BYTES)
         run(binary, "backup", data, location)
