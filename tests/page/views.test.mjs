@@ -152,7 +152,8 @@ test('the front page names the restored moment and the last check for damage', a
   await broker.say('PUT orders x');
   await broker.kill();
   broker.bash('mini-broker backup data copy; rm -r data; mini-broker restore copy data');
-  await broker.run('127.0.0.1:0', ['--config', 'log.verify.initial.delay.ms=0', '--config', 'log.retention.check.interval.ms=100']);
+  // The check must not wait for a retention pass.
+  await broker.run('127.0.0.1:0', ['--config', 'log.verify.initial.delay.ms=100', '--config', 'log.initial.task.delay.ms=3600000']);
   await open();
   await page.locator('summary', { hasText: /restored from the backup of \d{4}-/ }).waitFor();
   await page.getByText(/checked for damage .* ago/).waitFor();

@@ -314,10 +314,13 @@ impl Rig {
         names
     }
 
-    /// When the broker wants a tick, the next retention pass left aside.
+    /// When the broker wants a tick, apart from the next retention pass and the background check.
     fn deadline(&self) -> Option<Duration> {
         let pass = self.broker.store.retention.next_deadline();
-        self.broker.next_deadline().filter(|&due| due != pass)
+        let check = self.broker.store.scrub.due;
+        self.broker
+            .next_deadline()
+            .filter(|&due| due != pass && Some(due) != check)
     }
 
     fn next(&mut self) -> Option<ConnectionId> {

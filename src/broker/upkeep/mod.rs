@@ -70,8 +70,9 @@ impl<F: Fs> Store<F> {
         self.snapshot_slice(started);
         self.evict_producers();
         self.rebuild_slice();
-        self.scrub_slice(clock);
-        self.making_slice(clock.now());
+        let now = clock.now();
+        self.scrub_slice(now);
+        self.making_slice(now);
         self.deletion_slice(clock);
         if self.removals.is_due() {
             self.delete_slice();

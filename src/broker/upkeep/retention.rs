@@ -142,7 +142,7 @@ impl<F: Fs> Store<F> {
     fn begin_pass(&mut self, now: Now) {
         self.refresh_settings(now);
         let interval = self.in_force(None).time(Config::RetentionCheckIntervalMs);
-        self.plan_scrub(now, interval);
+        self.plan_scrub(now);
         let retention = &mut self.retention;
         retention.due = now.mono.saturating_add(interval);
         let keys = self.partitions.keys().into_iter();

@@ -1,14 +1,14 @@
 //! The background check: reads every segment once in three days, and stores what is damaged.
 //!
-//! It has no timer of its own. A retention pass starts a share of the work once enough has become
-//! due, and a thread checks that share piece by piece, with a rest after each.
+//! The end of the initial delay and each later retention pass start a share of the work if enough
+//! has become due. A thread checks that share piece by piece, with a rest after each.
 
 use std::time::Duration;
 
 use crate::api::{Now, PartitionKey};
+use crate::broker::configs::Config;
 use crate::broker::configs::keys::{VERIFY_ENABLE, VERIFY_INITIAL_DELAY_MS};
 use crate::broker::store::Store;
-use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::fs::task::Task;
 use crate::storage::data_dir::scrub::{Place, ScrubState};
@@ -37,9 +37,9 @@ pub(in crate::broker) struct Scrub {
     state: ScrubState,
     /// Whether the file lacks changes of `state`.
     is_unsaved: bool,
-    /// No share starts before this time. `None` if the check is turned off.
-    not_before: Option<Duration>,
-    /// When the running share continues.
+    /// Whether the check is turned on and its initial delay is over.
+    is_active: bool,
+    /// When the initial delay ends, or the running share continues.
     pub(in crate::broker) due: Option<Duration>,
     /// What that share has left; `None` if it ends only with the pass.
     bytes_left: Option<u64>,
@@ -69,7 +69,7 @@ impl<F: Fs> Store<F> {
         let is_enabled = settings.number(VERIFY_ENABLE) != 0;
         let delay = Duration::from_millis(settings.number(VERIFY_INITIAL_DELAY_MS).unsigned_abs());
         self.context.checks_reads.set(is_enabled);
-        self.scrub.not_before = is_enabled.then(|| now.mono.saturating_add(delay));
+        self.scrub.due = is_enabled.then(|| now.mono.saturating_add(delay));
         let state = ScrubState::read(&self.fs, &self.settings.data_dir);
         for place in &state.findings {
             if let Some(partition) = self
@@ -96,14 +96,15 @@ impl<F: Fs> Store<F> {
             .sum()
     }
 
-    /// Starts a share if one is due. `interval` is the time between two calls.
-    pub(super) fn plan_scrub(&mut self, now: Now, interval: Duration) {
+    /// Starts a share if one is due.
+    pub(super) fn plan_scrub(&mut self, now: Now) {
         if self.scrub.is_unsaved {
             self.store_findings();
         }
-        if self.scrub.due.is_some() || self.scrub.not_before.is_none_or(|time| now.mono < time) {
+        if self.scrub.due.is_some() || !self.scrub.is_active {
             return;
         }
+        let interval = self.in_force(None).time(Config::RetentionCheckIntervalMs);
         let (total, scrub) = (self.total_bytes(), &mut self.scrub);
         let elapsed_ms = (scrub.state.share_ms).map_or(CYCLE_MS, |time| now.wall_ms.abs_diff(time));
         let due_bytes = scaled(total, elapsed_ms, CYCLE_MS);
@@ -120,11 +121,13 @@ impl<F: Fs> Store<F> {
     }
 
     /// Starts or collects one piece, and stores new findings, whoever made them.
-    pub(super) fn scrub_slice(&mut self, clock: &dyn Clock) {
-        if self.scrub.due.is_some_and(|due| due <= clock.mono()) {
-            let now = clock.now();
+    pub(super) fn scrub_slice(&mut self, now: Now) {
+        if self.scrub.due.is_some_and(|due| due <= now.mono) {
             self.scrub.due = Some(now.mono + POLL);
-            if self.scrub.task.is_none() {
+            if !self.scrub.is_active {
+                (self.scrub.is_active, self.scrub.due) = (true, None);
+                self.plan_scrub(now);
+            } else if self.scrub.task.is_none() {
                 self.begin_piece(now);
             } else if let Some((task, began)) = self.scrub.task.take_if(|(task, _)| task.is_over())
             {
