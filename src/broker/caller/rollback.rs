@@ -33,6 +33,9 @@ impl<F: Fs> Caller<'_, F> {
         {
             let (member, now) = ((self.client_key(), self.connection()), self.now());
             let store = &mut self.own_state().store;
+            if store.evicted_group(group).is_none_or(|it| !it.has_rejoined) {
+                store.note_survivor(now);
+            }
             store.note_eviction(group, Some(member), now);
         }
     }
@@ -99,10 +102,9 @@ impl<F: Fs> Caller<'_, F> {
         store.admit_producers(application);
         if is_member {
             store.note_rejoin(group, now);
-            if store.is_rejoining(Some(group)) {
-                let places = self.subscribed_by_caller(group, uncommitted.collect());
-                self.own_state().store.begin_resets(client, &places, now);
-            }
+            let places = self.subscribed_by_caller(group, uncommitted.collect());
+            let store = &mut self.own_state().store;
+            store.begin_resets(group, client, places, now);
         }
     }
 
@@ -203,7 +205,13 @@ impl<F: Fs> Caller<'_, F> {
         if self.follows_rollback() {
             let id = if id.is_empty() { "a client" } else { id };
             let name = format!("{} at {}", quoted(id.as_bytes()), self.identity().host());
-            self.own_state().store.note_client_ahead(role, name);
+            let now = self.now();
+            let store = &mut self.own_state().store;
+            store.note_client_ahead(role, name);
+            // A consumer may only have chosen an offset of its own.
+            if role != ClientRole::Consumer {
+                store.note_survivor(now);
+            }
         }
     }
 }

@@ -57,7 +57,8 @@ impl<F: Fs> Coordinator<'_, F> {
         now: Now,
     ) -> (Option<Run>, Option<RequestError>) {
         let route = self.route(target, first, now);
-        let prepared = route.and_then(|route| self.store.add_append(route.key).map(|()| route));
+        let prepared =
+            route.and_then(|route| self.store.add_append(route.key, now).map(|()| route));
         let (run, error) = match prepared {
             Ok(route) => self.store.append_run(route, first, more, now),
             Err(error) => (None, Some(error)),
@@ -217,7 +218,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let (id, producer) = self.transactions.of_connection(connection)?;
         let route = self.route(target, first, now)?;
         self.require_batches(target, route.key, now)?;
-        self.store.add_append(route.key)?;
+        self.store.add_append(route.key, now)?;
         let topic = String::from_utf8_lossy(target.topic);
         self.add_to_transaction(&id, route.key, now)?;
         let partition = self.store.add_to_flush(route.key)?;

@@ -105,8 +105,14 @@ impl<F: Fs> Coordinator<'_, F> {
         let isolation = member.isolation;
         for (number, key) in member.unbegun() {
             let log = self.store.log(key);
-            if let Some(latest) = log.map(|log| log.read_end(isolation)) {
-                let latest = self.store.latest_for(None, key, latest);
+            if let Some(mut latest) = log.map(|log| log.read_end(isolation)) {
+                if self.groups.latest(subscription, number).is_none()
+                    && let Some(found) = self.groups.get(subscription)
+                    && let group = String::from_utf8_lossy(&found.group)
+                    && let Some(end) = self.store.note_group_start(&group, key)
+                {
+                    latest = latest.min(end);
+                }
                 let first = self.groups.start_of(subscription, number, latest);
                 // If that fails, the group's next members still begin there until the broker stops.
                 if self.groups.latest(subscription, number).is_none()

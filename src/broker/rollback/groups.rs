@@ -6,15 +6,14 @@
 //! - aiokafka commits without a generation before it rejoins. An evicted member may not.
 //! - A transactional commit names no member. Nothing tells a stale one from a good one, so each
 //!   producer must abort once, which sends its application back to the committed offsets.
-//! - A group has lost its only commits, and starts at `latest`. It may look like a new group, so
-//!   for all groups that means the end of the log at the rollback.
+//! - A group has lost its only commits, and starts at `latest`. See `latest.rs`.
 
 use std::hash::{BuildHasher, BuildHasherDefault, Hash};
 
 use siphasher::sip::SipHasher13;
 
 use super::{ENTRIES_MAX, WATCH_MS};
-use crate::api::{ConnectionId, FetchPart, Now, PartitionKey};
+use crate::api::{ConnectionId, Now};
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::store::Store;
 use crate::fs::Fs;
@@ -29,9 +28,6 @@ const RECONNECT_MS: i64 = 30_000;
 
 /// The evicted members that one group remembers. The first that rejoins fences all others.
 const MEMBERS_MAX: usize = 32;
-
-/// The time that a member has to look up its first offset.
-const RESET_MS: i64 = 30_000;
 
 /// The file stores these values, so the algorithm must not change with the standard library.
 pub(in crate::broker) fn hash(value: impl Hash) -> u64 {
@@ -48,12 +44,13 @@ impl<F: Fs> Store<F> {
             ..Rollback::default()
         };
         if let Some(earlier) = earlier {
+            let is_recent = self.since_return_ms(&earlier) < REJOIN_MS;
             next.groups = earlier.groups;
             next.groups.retain(|_, group| self.expects_members(group));
             for group in next.groups.values_mut() {
                 (group.has_rejoined, group.is_new) = (false, false);
             }
-            if !next.groups.is_empty() || self.context.idle_ms(earlier.time_ms) < REJOIN_MS {
+            if !next.groups.is_empty() || is_recent {
                 next.reset_epoch = earlier.reset_epoch;
             }
         }
@@ -72,10 +69,9 @@ impl<F: Fs> Store<F> {
     /// Whether members from before the rollback may still return. `None` is any unknown group.
     pub(in crate::broker) fn is_rejoining(&self, name: Option<&str>) -> bool {
         self.recent_rollback().is_some_and(|latest| {
-            match name.and_then(|name| latest.groups.get(name)) {
-                Some(group) => self.expects_members(group),
-                None => self.context.idle_ms(latest.time_ms) < REJOIN_MS,
-            }
+            let group = name.and_then(|name| latest.groups.get(name));
+            self.since_return_ms(latest) < REJOIN_MS
+                || group.is_some_and(|group| self.expects_members(group))
         })
     }
 
@@ -146,19 +142,17 @@ impl<F: Fs> Store<F> {
         application: u64,
         subscribes: bool,
     ) -> bool {
-        let Some(Rollback {
-            producers, time_ms, ..
-        }) = &mut self.rollback.file.latest
-        else {
+        let Some(latest) = &mut self.rollback.file.latest else {
             return false;
         };
-        let id = hash(id);
+        let returned_ms = latest.returned_ms.unwrap_or(latest.time_ms);
+        let (producers, id) = (&mut latest.producers, hash(id));
         if let Some(known) = producers
             .iter()
             .find(|it| (it.id, it.application) == (id, application))
         {
             return !known.has_fetched
-                && (subscribes || self.context.idle_ms(*time_ms) < RECONNECT_MS);
+                && (subscribes || self.context.idle_ms(returned_ms) < RECONNECT_MS);
         }
         if producers.len() < ENTRIES_MAX {
             producers.push(RefusedProducer {
@@ -195,75 +189,6 @@ impl<F: Fs> Store<F> {
                 group.time_ms = if is_new { rollback_ms } else { now.wall_ms };
                 self.rollback.is_dirty |= !is_new;
             }
-        }
-    }
-
-    fn rollback_end(&self, key: PartitionKey) -> Option<i64> {
-        let (latest, log) = (self.recent_rollback()?, self.log(key)?);
-        let offset = log.epochs.start_of(latest.reset_epoch).unwrap_or(0);
-        Some(offset.max(log.log_start_offset()))
-    }
-
-    /// Where a group without an offset begins, if it asks for the `latest` one.
-    pub(in crate::broker) fn latest_for(
-        &self,
-        group: Option<&str>,
-        key: PartitionKey,
-        latest: i64,
-    ) -> i64 {
-        let end = self.rollback_end(key).filter(|_| self.is_rejoining(group));
-        end.map_or(latest, |end| end.min(latest))
-    }
-
-    /// A member has found no committed offset. Its next request, `ListOffsets`, names no group.
-    pub(in crate::broker) fn begin_resets(
-        &mut self,
-        client: u64,
-        places: &[(&str, u32)],
-        now: Now,
-    ) {
-        let Some(latest) = &mut self.rollback.file.latest else {
-            return;
-        };
-        if latest.resets.len() + places.len() > ENTRIES_MAX {
-            latest
-                .resets
-                .retain(|_, reset| self.context.idle_ms(reset.time_ms) < RESET_MS);
-        }
-        for place in places
-            .iter()
-            .take(ENTRIES_MAX.saturating_sub(latest.resets.len()))
-        {
-            let reset = latest.resets.entry(hash((client, place))).or_default();
-            reset.members += 1;
-            reset.time_ms = now.wall_ms;
-            self.rollback.is_dirty = true;
-        }
-    }
-
-    /// What `latest` means for a client during its reset.
-    pub(in crate::broker) fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
-        let reset = self
-            .recent_rollback()?
-            .resets
-            .get(&hash((client, self.place(key))))?;
-        self.rollback_end(key)
-            .filter(|_| self.context.idle_ms(reset.time_ms) < RESET_MS)
-    }
-
-    /// Ends the reset of a member that begins to fetch without skipping a new record.
-    pub(in crate::broker) fn complete_reset(&mut self, client: u64, part: &FetchPart) {
-        if let Some(key) = self.partition_key(&part.topic, part.partition)
-            && self.reset_offset(client, key) >= Some(part.offset)
-            && let id = hash((client, self.place(key)))
-            && let Some(latest) = &mut self.rollback.file.latest
-            && let Some(reset) = latest.resets.get_mut(&id)
-        {
-            reset.members = reset.members.saturating_sub(1);
-            if reset.members == 0 {
-                latest.resets.remove(&id);
-            }
-            self.rollback.is_dirty = true;
         }
     }
 }

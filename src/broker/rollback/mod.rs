@@ -6,6 +6,7 @@
 //! The logs let idempotent producers skip their lost batches (`storage/log/producers.rs`).
 
 mod groups;
+mod latest;
 mod report;
 
 use std::collections::HashSet;
@@ -53,6 +54,8 @@ pub(super) struct RollbackState {
     next_write: Duration,
     /// The clients that have asked this process for an offset.
     positioned: HashSet<u64>,
+    /// Hashes of the groups and partitions that the log has named for starting without an offset.
+    late_starts: HashSet<u64>,
 }
 
 impl<F: Fs> Store<F> {
@@ -111,6 +114,33 @@ impl<F: Fs> Store<F> {
                 latest: None,
             })
         })
+    }
+
+    /// Notes an append of a client. The first can come long after the start, such as when the
+    /// operator points the broker's name at the new machine.
+    #[inline]
+    pub(super) fn note_client_append(&mut self, now: Now) {
+        if let Some(latest) = &mut self.rollback.file.latest
+            && latest.returned_ms.is_none()
+        {
+            latest.returned_ms = Some(now.wall_ms);
+            self.rollback.is_dirty = true;
+        }
+    }
+
+    /// Notes a client from before the rollback. Appends before the first may have been a test.
+    pub(super) fn note_survivor(&mut self, now: Now) {
+        if let Some(latest) = &mut self.rollback.file.latest
+            && !std::mem::replace(&mut latest.has_survivors, true)
+        {
+            latest.returned_ms = latest.returned_ms.and(Some(now.wall_ms));
+            self.rollback.is_dirty = true;
+        }
+    }
+
+    fn since_return_ms(&self, rollback: &Rollback) -> i64 {
+        let returned_ms = rollback.returned_ms;
+        returned_ms.map_or(0, |time_ms| self.context.idle_ms(time_ms))
     }
 
     /// The latest rollback, for [`WATCH_MS`].

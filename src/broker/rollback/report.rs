@@ -9,7 +9,11 @@ use crate::storage::data_dir::rollback::ClientRole;
 /// The names in each list. One more is stored, to show that the list is incomplete.
 const NAMES_MAX: usize = 10;
 
-const ADVICE: [(ClientRole, &str); 3] = [
+const ADVICE: [(ClientRole, &str); 4] = [
+    (
+        ClientRole::LateGroup,
+        "Groups that came late and had no offset; one that is not new may have skipped records, so reset it as the broker's log says",
+    ),
     (
         ClientRole::Consumer,
         "Consumers that may skip new records; restart them, unless they subscribe in a group",

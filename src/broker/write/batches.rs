@@ -79,7 +79,7 @@ impl<F: Fs> Store<F> {
         } else if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
             self.restore_topic(id)?;
         }
-        self.add_append(key)?;
+        self.add_append(key, now)?;
         let Some(partition) = self.partitions.get_mut(key) else {
             return Err(errors::topic_is_gone().into());
         };

@@ -49,8 +49,13 @@ impl<F: Fs> Store<F> {
 
     /// The last step before an append is stored. Later appends of the turn skip the checks of [`Self::begin_append`].
     #[inline]
-    pub(in crate::broker) fn add_append(&mut self, key: PartitionKey) -> Result<(), RequestError> {
+    pub(in crate::broker) fn add_append(
+        &mut self,
+        key: PartitionKey,
+        now: Now,
+    ) -> Result<(), RequestError> {
         self.durability.dirty.is_checked = true;
+        self.note_client_append(now);
         self.add_to_flush(key).map(drop)
     }
 

@@ -361,7 +361,7 @@ async fn stage(client: &mut Connection, id: &str, group_id: &str, committed_offs
         transaction_timeout_ms: 60_000,
         ..Default::default()
     };
-    let (producer_id, producer_epoch) = loop {
+    let producer = loop {
         let response = client.call(0, &request).await?;
         if response.error_code != ErrorCode::CONCURRENT_TRANSACTIONS {
             check(response.error_code)?;
@@ -369,6 +369,16 @@ async fn stage(client: &mut Connection, id: &str, group_id: &str, committed_offs
         }
         client.sim.sleep(100).await;
     };
+    stage_as(client, id, producer, group_id, committed_offset).await
+}
+
+async fn stage_as(
+    client: &mut Connection,
+    id: &str,
+    (producer_id, producer_epoch): (i64, i16),
+    group_id: &str,
+    committed_offset: i64,
+) -> Result {
     let partitions = vec![TxnOffsetPartition {
         committed_offset,
         ..Default::default()
@@ -493,18 +503,42 @@ fn text_groups_and_queues_that_start_at_latest_begin_at_the_restored_end() {
 }
 
 #[test]
-fn an_ordinary_eviction_long_after_a_restore_rewinds_nothing() {
+fn a_group_that_forms_long_after_the_first_new_record_is_named_but_not_rewound() {
     run(FsyncPolicy::Always, async |sim| {
         sim.retry("operator", create_topic).await;
         restore(&sim, &back_up(&sim));
+        produce(&mut sim.connect("shop").await, 0).await.unwrap();
         sim.sleep(310_000).await;
         let app = &mut sim.connect("app").await;
-        produce(app, 0).await.unwrap();
         let (member, _) = join(app, GROUP).await.unwrap();
         sim.sleep(7000).await;
         commit(app, &member, 1).await.unwrap_err();
         join(app, GROUP).await.unwrap();
         assert_eq!(latest_offset(app).await, 1);
+        let operator = &mut sim.connect("status").await;
+        let warnings = operator.listing("WARNINGS").await.unwrap().join("\n");
+        assert!(warnings.contains("log says: billing"), "{warnings}");
+    });
+}
+
+#[test]
+fn unknown_groups_skip_nothing_if_clients_reach_the_new_machine_late() {
+    run(FsyncPolicy::Always, async |sim| {
+        sim.retry("operator", create_topic).await;
+        restore(&sim, &back_up(&sim));
+        sim.sleep(310_000).await;
+        let shop = &mut sim.connect("shop").await;
+        produce(shop, 0).await.unwrap();
+        let worker = &mut sim.connect("worker").await;
+        let jobs = worker.listing("TAKE workers orders from=latest").await;
+        assert_eq!(jobs.unwrap().len(), 1);
+        // That was only the operator's test. An old producer shows that the others return now.
+        sim.sleep(310_000).await;
+        let lost = stage_as(&mut sim.connect("old").await, "lost", (7, 0), GROUP, 0).await;
+        assert_eq!(lost, check(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
+        sim.sleep(100).await;
+        sim.crash(Crash::Kill);
+        return_unrecognized(&sim, 0).await;
     });
 }
 

@@ -34,6 +34,11 @@ pub(crate) struct Rollback {
     pub(crate) leader_epoch: i32,
     /// Its own epoch, or that of an earlier rollback after which groups were still rejoining.
     pub(crate) reset_epoch: i32,
+    /// The first append of a client, or the return of the first survivor if that came later.
+    pub(crate) returned_ms: Option<i64>,
+    /// Whether a client from before the rollback has been recognized.
+    #[serde(default)]
+    pub(crate) has_survivors: bool,
     pub(crate) groups: BTreeMap<String, EvictedGroup>,
     /// By a hash of the client and the partition.
     pub(crate) resets: BTreeMap<u64, Reset>,
@@ -87,6 +92,7 @@ pub(crate) struct RefusedProducer {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ClientRole {
     Consumer,
+    LateGroup,
     Producer,
     TransactionalProducer,
 }

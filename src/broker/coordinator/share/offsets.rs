@@ -55,8 +55,10 @@ impl<F: Fs> Coordinator<'_, F> {
                 Some(log) => spec.lower_bound(log.log_start_offset(), log.read_end(isolation)),
                 None => self.store.offset_of(*key, spec, isolation, now)?,
             };
-            if matches!(spec, OffsetSpec::Latest) {
-                *start = self.store.latest_for(Some(group), *key, *start);
+            if matches!(spec, OffsetSpec::Latest)
+                && let Some(end) = self.store.note_group_start(group, *key)
+            {
+                *start = end.min(*start);
             }
         }
         self.set_share_starts(group, &starts, now)
