@@ -25,6 +25,7 @@ mod diagnosis;
 mod errors;
 mod faults;
 mod groups;
+mod hash;
 mod health;
 mod history;
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Consumer groups, their offsets and their configs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use crate::auth::{Operation, Principal};
 use crate::broker::configs::Setting;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::check_name;
+use crate::broker::hash::hash;
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Activity, Broker, Ticket, TopicLags};
 use crate::fs::Fs;
@@ -405,8 +405,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Identifies the client's permissions, unless it sees all topics.
     fn viewer(&self) -> Option<u64> {
-        (!self.sees_all(ResourceType::Topic))
-            .then(|| BuildHasherDefault::<DefaultHasher>::new().hash_one(self.permission_key()))
+        (!self.sees_all(ResourceType::Topic)).then(|| hash(self.permission_key()))
     }
 
     fn hidden_topics(&self) -> BTreeSet<String> {

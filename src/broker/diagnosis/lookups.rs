@@ -4,7 +4,6 @@
 //! refusals are matched by [`Client::key`]. Such a refusal alone proves nothing, because a healthy consumer may ask about any topic.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ pub(in crate::broker) fn client_key(
     user: &str,
     client_id: Option<i32>,
 ) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one((address, user, client_id))
+    hash((address, user, client_id))
 }
 
 /// The key of the Kafka client that was refused.

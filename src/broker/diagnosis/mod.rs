@@ -32,7 +32,6 @@ mod waits;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
@@ -42,6 +41,7 @@ use crate::api::{ConnectionId, CrcMode, GroupState, PartitionKey};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
 use crate::broker::groups::events::MemberEvent;
+use crate::broker::hash::hash;
 use crate::broker::{Broker, Refusal};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
@@ -114,10 +114,6 @@ fn push_bounded<T>(list: &mut VecDeque<T>, item: T, max: usize) {
 /// Whether something happened at most `span` ago.
 fn is_within(at: Option<Duration>, span: Duration, now: Duration) -> bool {
     at.is_some_and(|at| now.saturating_sub(at) <= span)
-}
-
-fn hash(name: &[u8]) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(name)
 }
 
 impl Observations {

@@ -1,7 +1,7 @@
 //! Reads the history as equal intervals, the oldest first.
 
 use super::series::{Series, Values};
-use super::{ENTRIES_MAX, STEP_SECONDS, hash_topics, records, start_of};
+use super::{ENTRIES_MAX, STEP_SECONDS, hash, records, start_of};
 use crate::api::Now;
 use crate::broker::Broker;
 use crate::fs::Fs;
@@ -81,7 +81,7 @@ impl<F: Fs> Broker<F> {
         let group = self.history.groups.get(name).filter(|it| it.recorded > 0)?;
         let first = match only_topics {
             None => 0,
-            Some(topics) if hash_topics(topics) == group.topics_hash => group.topics_since,
+            Some(topics) if hash(topics) == group.topics_hash => group.topics_since,
             Some(_) => return None,
         };
         let (stride, intervals) = group.series.intervals(first..self.history.step, count);

@@ -9,11 +9,11 @@ mod charts;
 mod series;
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use crate::api::Traffic;
 use crate::broker::groups::NAME_BYTES_MAX;
+use crate::broker::hash::hash;
 use crate::broker::{Broker, TopicLags};
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
@@ -248,7 +248,7 @@ impl<F: Fs> Broker<F> {
                 .iter()
                 .map(|topic| self.total_lag(name, topic, &mut lags))
                 .sum();
-            let hash = hash_topics(&topics);
+            let hash = hash(&topics);
             let generation = self
                 .groups
                 .group_view(name)
@@ -262,12 +262,6 @@ impl<F: Fs> Broker<F> {
 /// The time from the broker's start to that of a step.
 fn start_of(step: u64) -> Duration {
     Duration::from_secs(step * STEP_SECONDS)
-}
-
-fn hash_topics(topics: &[&str]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    topics.hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]

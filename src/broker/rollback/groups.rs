@@ -8,13 +8,10 @@
 //!   producer must abort once, which sends its application back to the committed offsets.
 //! - A group has lost its only commits, and starts at `latest`. See `latest.rs`.
 
-use std::hash::{BuildHasher, BuildHasherDefault, Hash};
-
-use siphasher::sip::SipHasher13;
-
 use super::{ENTRIES_MAX, WATCH_MS};
 use crate::api::{ConnectionId, Now};
 use crate::broker::groups::NAME_BYTES_MAX;
+use crate::broker::hash::hash;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::rollback::{EvictedGroup, EvictedMember, RefusedProducer, Rollback};
@@ -28,11 +25,6 @@ const RECONNECT_MS: i64 = 30_000;
 
 /// The evicted members that one group remembers. The first that rejoins fences all others.
 const MEMBERS_MAX: usize = 32;
-
-/// The file stores these values, so the algorithm must not change with the standard library.
-pub(in crate::broker) fn hash(value: impl Hash) -> u64 {
-    BuildHasherDefault::<SipHasher13>::new().hash_one(value)
-}
 
 impl<F: Fs> Store<F> {
     /// Takes over the groups that have not recovered from an `earlier` rollback.

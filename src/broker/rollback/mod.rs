@@ -12,8 +12,8 @@ mod report;
 use std::collections::HashSet;
 use std::time::Duration;
 
-pub(super) use self::groups::hash;
 use super::Broker;
+use super::hash::hash;
 use super::store::Store;
 use crate::api::Now;
 use crate::clock::Clock;

@@ -1,11 +1,11 @@
 //! Statistics of a topic's newest records. Values are kept only as hashes.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 
 use super::partitioners::KeyHashes;
 use crate::api::{CrcMode, quoted};
+use crate::broker::hash::hash;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records, StoredRecord, is_in_1970};
 use crate::storage::{BatchOrigin, Error, Log, ReadLimits};
@@ -74,10 +74,6 @@ pub(super) struct Sample {
     content_indexes: HashMap<u64, usize>,
     /// The place and timestamp of the last record.
     previous: Option<(Place, i64)>,
-}
-
-fn hash(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 impl Sample {
