@@ -139,7 +139,7 @@ def run():
                 "leaves 2 members idle": server.run("groups", "explain", "standby"),
                 "fetch.min.bytes=1000000": server.run("groups", "explain", "batching"),
                 "it sent LeaveGroup": found["crashing"]["evidence"],
-                'Transaction "export-7" of 127.0.0.1': server.run("groups", "explain", "blocked"),
+                'transaction "export-7" of 127.0.0.1': server.run("groups", "explain", "blocked"),
                 "acls allow ann read --group refused-group": [found["refused-group"]["advice"]],
                 "acls allow ann read --topic refused-topic": [found["refused-topic"]["advice"]],
                 **{f"acls allow ann read --topic {group}": [found[group]["advice"]] for group in HIDDEN},

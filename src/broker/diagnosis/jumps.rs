@@ -47,7 +47,7 @@ pub(super) fn latest_jump<'a>(facts: &'a Facts<'a>, now: Duration) -> Option<Jum
     let rest = match others {
         0 => String::new(),
         _ => format!(
-            " It also jumped in {}, so check again after the reset.",
+            "; it also jumped in {}, so check again after the reset",
             counted(others, "other partition")
         ),
     };
@@ -55,7 +55,7 @@ pub(super) fn latest_jump<'a>(facts: &'a Facts<'a>, now: Duration) -> Option<Jum
         at: latest.at,
         partition,
         text: format!(
-            "Retention or a trim deleted {} of {target} that the group had not read. It then jumped over {}, {} ago.{rest}",
+            "Retention or a trim deleted {} of {target} that the group had not read, and it then jumped over {}, {} ago{rest}.",
             counted(deleted, "offset"),
             counted(jumped, "existing record"),
             span(now.saturating_sub(latest.at))

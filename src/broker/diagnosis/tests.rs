@@ -589,7 +589,7 @@ fn only_a_long_transaction_blocks() {
     };
     assert_eq!(group.stays_healthy(10, open).held, 500);
     let found = group.is_named(Cause::OpenTransaction, open);
-    let expected = "t/0: 500 records wait from offset 0 on. Transaction \"export-7\" of 10.0.0.5 has been open for 2 min, and times out in 12 min.";
+    let expected = "t/0: 500 records wait from offset 0 on; transaction \"export-7\" of 10.0.0.5 has been open for 2 min, and times out in 12 min.";
     assert_eq!(found.evidence[0], expected);
     assert!(found.advice.unwrap().contains("discard all its records"));
     assert_eq!(found.command.unwrap(), "transactions abort export-7");

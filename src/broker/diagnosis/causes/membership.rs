@@ -176,7 +176,7 @@ impl Case<'_> {
         let left = member.time_left(self.now).unwrap_or_default();
         let name = member_name(&member.id, &member.host);
         let evidence = format!(
-            "{name} {state}. The group waits for it for up to {} more.",
+            "{name} {state}; the group waits for it for up to {} more.",
             span(left)
         );
         if is_endless && member.presence == Presence::Awaited {
@@ -198,7 +198,7 @@ impl Case<'_> {
         });
         let partition = orphans.max_by_key(|it| stall(it))?;
         let evidence = format!(
-            "{}. The group subscribes to the topic, but its leader assigned that partition to nobody.",
+            "{}; the group subscribes to the topic, but its leader assigned that partition to nobody.",
             waiting(partition, self.evidence.unread(partition))
         );
         let is_partly_assigned = self

@@ -334,12 +334,12 @@ impl<'a> Case<'a> {
             let elsewhere = match self.facts.deleted() {
                 total if total == partition.deleted() => String::new(),
                 total => format!(
-                    " In all its partitions, the group has missed {}.",
+                    "; in all its partitions, the group has missed {}",
                     counted(total, "offset")
                 ),
             };
             let evidence = format!(
-                "{partition} now begins at offset {earliest}, {count} after the group's position.{elsewhere}"
+                "{partition} now begins at offset {earliest}, {count} after the group's position{elsewhere}."
             );
             return Some(problem(Cause::RecordsDeleted, evidence, advice).at(partition, earliest));
         }
@@ -383,13 +383,13 @@ impl<'a> Case<'a> {
             .find(|partition| partition.blocked_by() == Some(transaction.producer_id))?;
         let name = match &transaction.owner {
             Some((id, Some(host))) => {
-                format!("Transaction \"{}\" of {host}", quoted(id.as_bytes()))
+                format!("transaction \"{}\" of {host}", quoted(id.as_bytes()))
             }
-            Some((id, None)) => format!("Transaction \"{}\"", quoted(id.as_bytes())),
-            None => "A transaction that you may not describe".to_owned(),
+            Some((id, None)) => format!("transaction \"{}\"", quoted(id.as_bytes())),
+            None => "a transaction that you may not describe".to_owned(),
         };
         let evidence = format!(
-            "{} from offset {} on. {name} has been open for {}, and times out in {}.",
+            "{} from offset {} on; {name} has been open for {}, and times out in {}.",
             waiting(partition, partition.held),
             partition.end,
             span(transaction.age),

@@ -455,7 +455,7 @@ impl<'a> Case<'a> {
         };
         let (produced, consumed) = (trend.produced, trend.consumed);
         let rates =
-            format!("{lag} to go. Per minute, {produced} arrive and {consumed} are consumed.");
+            format!("{lag} to go; per minute, {produced} arrive and {consumed} are consumed.");
         // A lag that is usual for the whole group can be far too much for one of its members.
         let members = self.facts.members.saturating_sub(self.idle_members()) as u64;
         let is_uneven = self.unread.saturating_mul(members) / 2 > trend.usual_lag

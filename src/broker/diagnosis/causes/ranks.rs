@@ -68,7 +68,7 @@ impl Diagnosis {
         let own = self.rank.map(|rank| Concern {
             group: Some(Rc::clone(group)),
             topic: self.place.map(|place| place.0),
-            evidence: self.evidence.into_iter().next(),
+            evidence: self.evidence.first().map(|it| first_sentence(it)),
             advice: self.advice,
             command: self.command.map(|words| format!("mini-broker {words}")),
             ..Concern::new(

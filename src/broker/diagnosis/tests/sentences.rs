@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{Cause, Diagnosis, Group, fetch};
 use crate::api::{ConnectionId, GroupKind};
+use crate::broker::diagnosis::answer::{Concern, Rank};
 use crate::broker::diagnosis::facts::{Member, Presence};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::groups::events::LeaveReason;
@@ -169,4 +170,26 @@ fn an_unfinished_batch_that_new_records_outgrow_is_falling_behind() {
     group.facts.heartbeats_show_progress = true;
     (group.first().fetch, group.is_fetching) = (Some(fetch(group.now(), 0, 0)), false);
     group.is_named(Cause::FallingBehind, |group| group.produce(40));
+}
+
+fn falling_behind() -> Diagnosis {
+    Group::classic().is_named(Cause::FallingBehind, |group| {
+        group.produce(100);
+        group.commit(0, 50);
+    })
+}
+
+fn short_form(mut diagnosis: Diagnosis, rank: Rank) -> Concern {
+    diagnosis.rank = Some(rank);
+    let group = b"g".as_slice().into();
+    diagnosis.into_concerns(&group).next().unwrap()
+}
+
+#[test]
+fn the_short_answer_gives_the_rates_in_one_sentence() {
+    let mut found = falling_behind();
+    found.evidence[0].push_str(" This is for the long form.");
+    let evidence = short_form(found, Rank::Problem).evidence.unwrap();
+    assert!(evidence.ends_with("are consumed."), "{evidence}");
+    assert!(!evidence.contains(". "), "{evidence}");
 }
