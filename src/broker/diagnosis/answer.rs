@@ -59,6 +59,8 @@ pub(crate) struct Concern {
     pub(crate) evidence: Option<String>,
     pub(crate) advice: Option<String>,
     pub(crate) command: Option<String>,
+    /// The topic whose hot key a group's entry names.
+    pub(super) hot_topic: Option<String>,
 }
 
 impl Concern {
@@ -72,6 +74,7 @@ impl Concern {
             evidence: None,
             advice: None,
             command: None,
+            hot_topic: None,
         }
     }
 
@@ -142,10 +145,13 @@ impl Concern {
         })
     }
 
-    /// Whether it adds nothing to an entry that ranks higher.
+    /// Whether it adds nothing to an entry that is already shown.
     fn repeats(&self, earlier: &Self) -> bool {
         let has_same_group = self.group.is_some() && self.group == earlier.group;
         match (self.cause, earlier.cause) {
+            ("hot_key", _) => earlier.hot_topic == self.topic,
+            (_, "hot_key") => self.rank == Rank::Note && self.hot_topic == earlier.topic,
+            _ if earlier.rank == Rank::Note => false,
             _ if self.rank == Rank::Note && has_same_group => true,
             ("refused", "member_refused" | "not_authorized" | "member_timed_out")
             | ("member_lost", "member_timed_out" | "rebalance_loop") => has_same_group,
@@ -199,7 +205,8 @@ impl Answer {
         let mut answer = Self::default();
         let mut further = 0;
         for concern in concerns {
-            if answer.findings.iter().any(|it| concern.repeats(it)) {
+            let mut earlier = answer.findings.iter().chain(&answer.notes);
+            if earlier.any(|it| concern.repeats(it)) {
                 continue;
             }
             let shown = answer.findings.len() + answer.notes.len();

@@ -120,6 +120,8 @@ pub(crate) struct Diagnosis {
     pub(crate) rank: Option<Rank>,
     /// Narrows the cause down in the short answer, after a colon.
     pub(crate) detail: Option<String>,
+    /// The topic whose hot key `detail` names.
+    pub(crate) hot_topic: Option<String>,
     /// The notes that belong in the short answer.
     pub(crate) surprises: Vec<Concern>,
 }

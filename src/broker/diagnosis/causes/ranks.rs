@@ -69,6 +69,7 @@ impl Diagnosis {
             group: Some(Rc::clone(group)),
             topic: self.place.map(|place| place.0),
             evidence: self.evidence.first().map(|it| first_sentence(it)),
+            hot_topic: self.hot_topic,
             advice: self.advice,
             command: self.command.map(|words| format!("mini-broker {words}")),
             ..Concern::new(

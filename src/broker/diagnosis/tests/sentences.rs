@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Cause, Diagnosis, Group, fetch};
 use crate::api::{ConnectionId, GroupKind};
-use crate::broker::diagnosis::answer::{Concern, Rank};
+use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
 use crate::broker::diagnosis::facts::{Member, Presence};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::groups::events::LeaveReason;
@@ -192,4 +192,26 @@ fn the_short_answer_gives_the_rates_in_one_sentence() {
     let evidence = short_form(found, Rank::Problem).evidence.unwrap();
     assert!(evidence.ends_with("are consumed."), "{evidence}");
     assert!(!evidence.contains(". "), "{evidence}");
+}
+
+#[test]
+fn a_hot_key_is_reported_once_for_a_group_and_its_topic() {
+    for (group_rank, topic_rank, topic, expected) in [
+        (Rank::Problem, Rank::Notice, "t", "falling_behind"),
+        (Rank::Note, Rank::Note, "t", "falling_behind"),
+        (Rank::Note, Rank::Notice, "t", "hot_key"),
+        (Rank::Problem, Rank::Notice, "u", "falling_behind hot_key"),
+    ] {
+        let mut found = falling_behind();
+        found.hot_topic = Some("t".to_owned());
+        let of_topic = Concern {
+            topic: Some(topic.to_owned()),
+            ..Concern::new(topic_rank, "hot_key", "It has a hot key")
+        };
+        let concerns = vec![short_form(found, group_rank), of_topic];
+        let answer = Answer::new(concerns, "the broker", Vec::new());
+        let shown = answer.findings.iter().chain(&answer.notes);
+        let causes: Vec<_> = shown.map(|it| it.cause).collect();
+        assert_eq!(causes.join(" "), expected);
+    }
 }

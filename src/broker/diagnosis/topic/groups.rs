@@ -96,6 +96,7 @@ impl<F: Fs> Broker<F> {
                 "the hot key \"{}\" has most of the records of {topic}/{number}",
                 key.text
             ));
+            diagnosis.hot_topic = Some(topic.clone());
             diagnosis.advice = Some(HOT_KEY_ADVICE.to_owned());
         }
         Some(())
