@@ -1,14 +1,16 @@
 //! Notices segments that were removed or cut by hand. A restore of such a point lacks their records.
 
 use std::collections::{HashMap, HashSet};
+use std::fs;
 use std::path::Path;
 
 use super::entry::LogState;
 use super::manifest::{Manifest, top_directory};
 use super::point::Point;
 use crate::backup::cut::CHECKPOINTS;
-use crate::backup::files::{kind, last_segment, log_base};
+use crate::backup::files::{kind, last_segment, log_base, replace_file};
 use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::restore::REMOVED_SEGMENTS;
 use crate::storage::data_dir::{
     Cleaned, Found, LeaderEpochs, Offsets, TOPICS, first_segment, parse_partition_dir,
     read_checkpoint,
@@ -19,15 +21,21 @@ use crate::storage::names::{CLEANED, FileKind, segment_file};
 pub(super) struct Gaps {
     /// The first missing offset, by the directory of its partition.
     missing: HashMap<String, i64>,
-    /// Segments of compacted partitions, where only the removal itself shows the loss. Each has the
-    /// path of the segment before it.
-    vanished: HashMap<String, String>,
+    /// Segments of compacted partitions, where only the removal itself shows the loss.
+    vanished: Vec<String>,
+    /// Whether [`REMOVED_SEGMENTS`] could not be updated.
+    is_unrecorded: bool,
     has_checked_all: bool,
 }
 
 impl Gaps {
     /// Checks the partitions that may have lost records. `manifest` includes `point`.
     pub(super) fn update(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
+        self.update_missing(root, manifest, point);
+        self.update_vanished(root, manifest, point);
+    }
+
+    fn update_missing(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
         let earlier = std::mem::take(&mut self.missing);
         let mut paths: Vec<_> = point.removed.iter().chain(earlier.keys()).collect();
         // A segment that was stored again may have become shorter.
@@ -79,12 +87,37 @@ impl Gaps {
                 self.missing.insert(dir.to_owned(), offset);
             }
         }
-        self.update_vanished(manifest, point);
+    }
+
+    /// The list is a file of the data directory, so it survives restarts and restores. Without it,
+    /// pruning would delete the last copies of these records.
+    fn update_vanished(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
+        let file = root.join(REMOVED_SEGMENTS);
+        let recorded = fs::read_to_string(&file).unwrap_or_default();
+        if !self.is_unrecorded {
+            self.vanished = recorded.lines().map(str::to_owned).collect();
+        }
+        self.add_vanished(manifest, point);
+        // A segment is missed until it is back, or all earlier ones are deleted.
+        self.vanished.retain(|path| {
+            let mut files = manifest.below(top_directory(path).unwrap_or_default());
+            !manifest.entries.contains_key(path)
+                && files.any(|(other, _)| other < path && log_base(other).is_some())
+        });
+        let text = self.vanished.join("\n");
+        let result = if text == recorded.trim_end() {
+            Ok(())
+        } else if text.is_empty() {
+            fs::remove_file(file)
+        } else {
+            replace_file(root, REMOVED_SEGMENTS, &format!("{text}\n"), true)
+        };
+        self.is_unrecorded = result.is_err();
     }
 
     /// Retention removes the oldest segments, and compaction replaces the first one that it merges.
     /// So neither removes a segment after one that stays as it is.
-    fn update_vanished(&mut self, manifest: &Manifest, point: &Point) {
+    fn add_vanished(&mut self, manifest: &Manifest, point: &Point) {
         let changed: HashSet<_> = point.changed.iter().map(|change| &change.path).collect();
         let logs: Vec<_> = point
             .removed
@@ -116,22 +149,19 @@ impl Gaps {
                         .and_then(|entry| Some(entry.log?.next_offset))
                         < log_base(next)
                 {
-                    self.vanished.insert(path.clone(), previous.clone());
+                    self.vanished.push(path.clone());
                 }
             }
         }
-        let has = |path: &str| manifest.entries.contains_key(path);
-        self.vanished
-            .retain(|path, previous| !has(path) && has(previous));
     }
 
     pub(super) fn describe(&self) -> Option<String> {
         if let Some((dir, offset)) = self.missing.iter().min() {
             return Some(format!("{dir} lacks records from offset {offset}"));
         }
-        let path = self.vanished.keys().min()?;
+        let path = self.vanished.first()?;
         Some(format!(
-            "{path} was removed, but not by the broker (put it back from the previous copy, or accept the loss by restarting the backup)"
+            "{path} was removed, but not by the broker (an earlier copy has its records; to accept the loss, delete `{REMOVED_SEGMENTS}` in the data directory)"
         ))
     }
 }

@@ -17,6 +17,8 @@ use crate::storage::Error;
 pub(crate) const BACKUP_MARK: &str = "backup-copy";
 /// The progress of backups to object stores.
 pub(crate) const BACKUP_STATE: &str = "backup-state";
+/// The segments of compacted partitions that a backup saw vanish, one path on each line.
+pub(crate) const REMOVED_SEGMENTS: &str = "removed-segments";
 /// Holds [`Restored`].
 pub(crate) const RESTORED: &str = "restored";
 /// The directory that `restore` copies into.

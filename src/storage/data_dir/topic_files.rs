@@ -457,6 +457,7 @@ const OURS: &[&str] = &[
     super::lineage::DIRECTORY_ID,
     super::settings::STARTUP_SETTINGS,
     super::restore::BACKUP_MARK,
+    super::restore::REMOVED_SEGMENTS,
     super::restore::RESTORED,
     super::rollback::ROLLBACK,
     super::restore::MIN_FREE_FILE,

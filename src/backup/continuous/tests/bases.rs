@@ -237,15 +237,43 @@ fn a_point_waits_for_a_compaction_that_replaced_unstored_records() {
     site.assert_restorable();
 }
 
-#[test]
-fn a_middle_segment_that_compaction_did_not_remove_is_reported_until_it_is_back() {
+const MIDDLE_SEGMENT: &str = "state-0/00000000000000000002.log";
+
+/// A stopped broker whose compacted topic is backed up.
+fn compacted() -> Site {
     let mut site = compactable();
     let mut writer = site.back_up();
     compact(&mut site, "value-0-");
     writer.is_continuous = false;
     writer.round(NOW).unwrap();
     assert_eq!(writer.problem(), None);
-    let path = site.data.join("state-0/00000000000000000002.log");
+    site
+}
+
+#[test]
+fn a_removed_middle_segment_is_reported_across_restarts_and_restores_until_it_is_accepted() {
+    let site = compacted();
+    fs::remove_file(site.data.join(MIDDLE_SEGMENT)).unwrap();
+    for _ in 0..3 {
+        site.store.pass_days(2);
+        let warning = upkeep(&mut site.back_up(), Keep::Days(1));
+        assert!(warning.contains("2.log was removed"), "{warning}");
+    }
+    assert_eq!(site.copy_numbers(), [1, 2, 3, 4]);
+    let mut restored = site.restore(None, None).unwrap();
+    restored.start();
+    restored.stop();
+    let mut writer = restored.back_up();
+    assert!(writer.problem().unwrap().contains("2.log was removed"));
+    fs::remove_file(restored.data.join("removed-segments")).unwrap();
+    writer.round(NOW).unwrap();
+    assert_eq!(writer.problem(), None);
+}
+
+#[test]
+fn a_middle_segment_that_compaction_did_not_remove_is_reported_until_it_is_back() {
+    let site = compacted();
+    let path = site.data.join(MIDDLE_SEGMENT);
     let content = fs::read(&path).unwrap();
     fs::remove_file(&path).unwrap();
     let mut writer = site.back_up();
