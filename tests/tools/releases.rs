@@ -202,6 +202,21 @@ fn rot_from_before_the_upgrade_stays_out_of_the_first_new_copy() {
 }
 
 #[test]
+fn a_leader_epoch_that_rotted_before_the_upgrade_stays_out_of_the_first_new_copy() {
+    const LOG: &str = "jobs-0/00000000000000000000.log";
+    let (dir, store) = (fixture("0.6.0/backed-up"), fixture("0.6.0/objects"));
+    let good = fs::read(dir.data.join(LOG)).unwrap();
+    let mut rotten = good.clone();
+    // An earlier epoch is plausible here, so a restore would not correct it.
+    rotten[15] ^= 8;
+    fs::write(dir.data.join(LOG), rotten).unwrap();
+    let flags = ["--config=retention.ms=-1", "--backup", str(&store.data)];
+    assert!(Server::start(&dir.data, &flags).stop().success());
+    let log = fs::read(restore(&store.data).data.join(LOG)).unwrap();
+    assert!(log.starts_with(&good));
+}
+
+#[test]
 fn pruning_a_prefix_of_both_formats_deletes_only_what_has_expired() {
     let today = || UNIX_EPOCH.elapsed().unwrap().as_secs() / 86_400;
     let (began, mut counts) = (today(), count_old_copies_on_days_7_and_8());

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -32,6 +33,15 @@ pub(super) fn modified_ns((_, _, seconds, nanoseconds): Version) -> u64 {
         .saturating_mul(1_000_000_000)
         .saturating_add(nanoseconds);
     total.try_into().unwrap_or(0)
+}
+
+/// The header of the batch at `batch`, and the bytes just before `end`.
+pub(super) fn tail_ranges(batch: u64, end: u64) -> [Range<u64>; 2] {
+    let header_bytes = end.saturating_sub(batch).min(BATCH_HEADER_BYTES);
+    [
+        batch..batch + header_bytes,
+        end.saturating_sub(TAIL_BYTES)..end,
+    ]
 }
 
 /// A file of a cut.
@@ -94,13 +104,15 @@ impl Captured {
         }
     }
 
-    /// The checksum of the header of the batch at `batch`, and of the bytes just before `end`.
+    /// The checksum of the [`tail_ranges`].
     pub(super) fn tail_at(&self, batch: u64, end: u64) -> io::Result<Option<u64>> {
-        let header_bytes = end.saturating_sub(batch).min(BATCH_HEADER_BYTES);
-        let (bytes, mut tail) = (end.min(TAIL_BYTES), Vec::new());
-        let is_read = self.read(batch, header_bytes, &mut tail)?
-            && self.read(end - bytes, bytes, &mut tail)?;
-        Ok(is_read.then(|| checksum(&tail)))
+        let mut tail = Vec::new();
+        for range in tail_ranges(batch, end) {
+            if !self.read(range.start, range.end - range.start, &mut tail)? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(checksum(&tail)))
     }
 
     /// Whether the file still has the bytes that it had at the cut. `has_restarted` refers to the broker.

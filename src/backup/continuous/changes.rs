@@ -199,6 +199,9 @@ impl Tracker {
         scanner: &Scanner,
         uploader: &Uploader,
     ) -> io::Result<Vec<Changed>> {
+        if let Some(old) = &self.old_point {
+            old.read_packs(&files, scanner, &*uploader.store)?;
+        }
         let mut all = Vec::with_capacity(files.len());
         for (index, entry) in cut.entries.iter().enumerate() {
             let Some(file) = files.remove(&entry.path) else {

@@ -45,12 +45,13 @@ impl Source {
 }
 
 /// So many `bytes` of a file are at `offset` in the source.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Extent {
     pub(super) source: Source,
     pub(super) offset: u64,
     pub(super) bytes: u64,
-    /// Compares local bytes with stored ones without a download. 0 for a list, and in format 1.
+    /// Compares local bytes with stored ones without a download. 0 for a list, and for blocks of
+    /// format 1.
     pub(super) checksum: u64,
 }
 

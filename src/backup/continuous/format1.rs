@@ -60,8 +60,12 @@ pub(super) fn parse(key: &str, json: &str, inline: &[u8]) -> Option<point::Point
                 bytes,
                 ..rest.clone()
             };
-            if part.source.block().is_none() && inline.len() <= KEPT_INLINE_BYTES_MAX {
-                part = Extent::whole(Source::Inline(part.part_of(inline).ok()?.into()), bytes);
+            if part.source.block().is_none() {
+                let content = part.part_of(inline).ok()?;
+                if inline.len() <= KEPT_INLINE_BYTES_MAX {
+                    part = Extent::whole(Source::Inline(content.into()), bytes);
+                }
+                part.checksum = extent::checksum(content);
             }
             extents.push(part);
             (rest.offset, rest.bytes) = (rest.offset + bytes, rest.bytes - bytes);

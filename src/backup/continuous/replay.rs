@@ -20,7 +20,7 @@ use crate::backup::space::Reserve;
 use crate::ordered::SharedSort;
 
 /// Each holds a block and its compressed form.
-const LARGE_DOWNLOADS: usize = 4;
+pub(super) const LARGE_DOWNLOADS: usize = 4;
 const SMALL_BYTES_MAX: u64 = BLOCK_BYTES / 8;
 
 /// A range of a file whose source is unusable.

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use indicatif::HumanBytes;
@@ -101,6 +101,7 @@ fn new_tracker(
         tracker.old_point = Some(OldPoint {
             manifest: base.manifest,
             leader_epoch: base.header.leader_epoch,
+            packed: Mutex::default(),
         });
         break;
     }

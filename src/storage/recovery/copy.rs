@@ -4,9 +4,11 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use crate::format::Layout;
+use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::{File, Fs, OpenMode, ReadAt};
 use crate::storage::data_dir::append_times::AppendTimes;
-use crate::storage::data_dir::replace;
+use crate::storage::data_dir::{EpochHistory, replace};
 use crate::storage::log::producers::txn_index::{Aborted, ENTRY_BYTES};
 use crate::storage::names::log_sizes;
 use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES, read_rows};
@@ -150,4 +152,36 @@ pub(crate) fn check_records(
             !may_be_torn || has_intact_entries(log, checked.position..length, offset)?;
     }
     Ok(checked)
+}
+
+/// Whether every byte of a segment up to `length` is known to be right. No checksum covers a record
+/// of version 1, or the base offset and leader epoch of a batch, but those two can be derived.
+pub(crate) fn is_provably_intact(
+    log: &dyn ReadAt,
+    base: i64,
+    length: u64,
+    epochs: &EpochHistory,
+) -> io::Result<bool> {
+    let mut window = Window::new(log, length, SCAN_CHUNK_BYTES, Vec::new());
+    let Some(layout @ (Layout::V2 | Layout::V3)) = window.layout_at(0)? else {
+        return Ok(false);
+    };
+    let bounds = Bounds {
+        base,
+        upper: i64::MAX,
+        layout,
+    };
+    let no_index: Vec<OffsetRow> = Vec::new();
+    let (mut walk, mut offset, mut end) = (Walk::new(bounds, 0, base), base, 0);
+    while let Step::Entry { position, head } = walk.step(&mut window, &no_index)? {
+        if layout == Layout::V3 {
+            let expected = (offset, epochs.epoch_at(offset));
+            let batch = BatchHead::parse(window.slice(position, HEAD_BYTES as u64)?);
+            if !batch.is_ok_and(|batch| (batch.base_offset, batch.leader_epoch) == expected) {
+                return Ok(false);
+            }
+        }
+        (offset, end) = (walk.expected(), position + u64::from(head.length));
+    }
+    Ok(end == length)
 }

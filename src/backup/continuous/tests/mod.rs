@@ -14,3 +14,4 @@ mod pruning;
 mod restoring;
 mod seeded;
 mod site;
+mod upgrade;
