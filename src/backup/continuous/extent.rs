@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 
-use super::blocks::{BLOCK_BYTES, Block, if_usable, to_usize, unusable};
+use super::blocks::{BLOCK_BYTES, Block, damaged, if_usable, to_usize, unusable};
 use super::envelope;
 use super::parallel::lock;
 use crate::backup::objects::ObjectStore;
@@ -126,7 +126,7 @@ pub(super) fn read_list(store: &dyn ObjectStore, list: Block) -> io::Result<Vec<
     let is_valid = |extent: &Extent| matches!(extent.source, Source::Block(_)) && extent.is_valid();
     match serde_json::from_slice::<Vec<Extent>>(&list.read(store)?) {
         Ok(extents) if extents.iter().all(is_valid) => Ok(extents),
-        _ => Err(unusable(&list.hash.block_key(), "is damaged")),
+        _ => Err(damaged(&list.hash.block_key())),
     }
 }
 

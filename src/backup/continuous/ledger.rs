@@ -6,7 +6,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use super::blocks::{BLOCK_BYTES, Block, Sha256, if_usable, to_usize, unusable};
+use super::blocks::{BLOCK_BYTES, Block, Sha256, damaged, if_usable, to_usize};
 use super::catalog::DatedCopy;
 use super::extent::{Extent, Source, read_list};
 use super::parallel::{self, REQUESTS};
@@ -121,6 +121,5 @@ impl Needed {
 }
 
 fn read_page(store: &dyn ObjectStore, page: Block) -> io::Result<Needed> {
-    serde_json::from_slice(&page.read(store)?)
-        .map_err(|_| unusable(&page.hash.block_key(), "is damaged"))
+    serde_json::from_slice(&page.read(store)?).map_err(|_| damaged(&page.hash.block_key()))
 }

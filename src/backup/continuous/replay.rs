@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::blocks::{BLOCK_BYTES, is_unusable, to_usize, unusable};
+use super::blocks::{BLOCK_BYTES, damaged, is_unusable, to_usize};
 use super::entry::Entry;
 use super::extent::{Extent, Source, positioned};
 use super::manifest::Manifest;
@@ -83,7 +83,7 @@ pub(super) fn write_files(
         parallel::map(&sources, threads, |source| {
             let mut uses = uses.get(source).into_iter().flatten();
             let error = match (source.read(store), source) {
-                (Ok(_), Source::List(list)) => unusable(&list.hash.block_key(), "is damaged"),
+                (Ok(_), Source::List(list)) => damaged(&list.hash.block_key()),
                 (Ok(content), _) => {
                     return uses.try_for_each(|&(name, position, extent)| {
                         write_part(name, position, extent, &content)
