@@ -274,7 +274,7 @@ async fn fetch_text(
 }
 
 /// Offset and value of the committed records from an offset on, read with random protocols and size limits.
-pub(super) async fn read(
+pub(in crate::sim) async fn read(
     client: &mut Connection,
     partition: Partition,
     mut from: i64,
