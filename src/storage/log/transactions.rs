@@ -61,8 +61,19 @@ impl<F: Fs> Log<F> {
     }
 
     /// Requires a marker of this producer even if none of its batches is readable.
-    pub(crate) fn expect_marker(&mut self, producer_id: i64) {
-        self.producers.transactions.maybe_open.insert(producer_id);
+    pub(crate) fn expect_marker(&mut self, producer: ProducerEpoch) {
+        // The damage may also hide the marker of its previous transaction. Aborting that one as an
+        // orphan would abort this one after a repair.
+        let has_hidden_end = self.open_transaction(producer.id).is_some_and(|open| {
+            let in_doubt = self.in_doubt();
+            open.producer.epoch < producer.epoch
+                && in_doubt.is_some_and(|it| it.contains(&open.first_offset.max(self.earliest)))
+        });
+        let transactions = &mut self.producers.transactions;
+        if has_hidden_end {
+            transactions.close_without_outcome(producer.id);
+        }
+        transactions.maybe_open.insert(producer.id);
     }
 
     /// Whether the transaction of this producer and epoch still needs its marker.

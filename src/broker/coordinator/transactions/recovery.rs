@@ -197,7 +197,7 @@ impl<F: Fs> Store<F> {
                 && self.may_hide(key)
                 && let Some(found) = self.partitions.get_mut(key)
             {
-                found.log.expect_marker(producer.id);
+                found.log.expect_marker(producer);
             }
         }
     }

@@ -227,3 +227,8 @@ fn sweep(protocols: &[Protocol], first: usize) {
 fn a_hidden_transaction_keeps_its_outcome_wherever_its_end_crashes() {
     sweep(&[Protocol::V1, Protocol::V2, Protocol::Text], BATCH);
 }
+
+#[test]
+fn a_hidden_transaction_keeps_its_outcome_if_the_previous_marker_is_hidden_too() {
+    sweep(&[Protocol::V1NewEpoch, Protocol::V2], MARKER);
+}
