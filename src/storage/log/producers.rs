@@ -286,8 +286,10 @@ impl Producers {
     }
 
     /// Whether a batch changes its producer's state. Transactions of the text protocol have no sequence numbers, and must not evict producers that do.
+    /// A marker that was written while damage hid a later epoch must not reset that epoch.
     pub(in crate::storage) fn tracks(&self, sequence: &Sequence) -> bool {
-        sequence.first >= 0 || self.by_id.contains_key(&sequence.producer)
+        let is_current = |known: &Producer| known.epoch <= sequence.epoch;
+        sequence.first >= 0 || self.by_id.get(&sequence.producer).is_some_and(is_current)
     }
 
     /// Each producer with its last sequence number (-1 for none) and the timestamp of its last batch.

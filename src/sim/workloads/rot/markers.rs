@@ -232,3 +232,18 @@ fn a_hidden_transaction_keeps_its_outcome_wherever_its_end_crashes() {
 fn a_hidden_transaction_keeps_its_outcome_if_the_previous_marker_is_hidden_too() {
     sweep(&[Protocol::V1NewEpoch, Protocol::V2], MARKER);
 }
+
+#[test]
+fn a_producer_continues_its_sequence_after_a_repair() {
+    play(Protocol::V1NewEpoch, Commit, async |scene| {
+        scene.end(Commit).await.unwrap();
+        scene.write("3", 1..2).await;
+        scene.append_plain().await;
+        // Two plain records and a marker follow the batch.
+        let backup = scene.damage(MARKER..BATCH + 4).await;
+        scene.repair(&backup).await;
+        scene.write("3", 0..1).await;
+        scene.end(Commit).await.unwrap();
+        assert_eq!(scene.values(0).await, "23");
+    });
+}
