@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::Log;
-use super::producers::transactions::OpenTxn;
+use super::producers::transactions::{ExpectedMarker, OpenTxn};
 use crate::format::Layout;
 use crate::format::batch::{self, BatchBuilder, BatchHead};
 use crate::format::compression::Codec;
@@ -73,7 +73,29 @@ impl<F: Fs> Log<F> {
         if has_hidden_end {
             transactions.close_without_outcome(producer.id);
         }
-        transactions.maybe_open.insert(producer.id);
+        transactions.maybe_open.insert(
+            producer.id,
+            ExpectedMarker {
+                producer,
+                is_written: false,
+            },
+        );
+    }
+
+    /// Continues to expect markers after reopening, which may have cut off those that `old` wrote.
+    pub(in crate::storage) fn expect_markers_of(&mut self, old: &Self) {
+        if !self.may_hide_transactions() {
+            return;
+        }
+        let expected = old
+            .producers
+            .transactions
+            .maybe_open
+            .values()
+            .map(|it| it.producer);
+        for producer in expected.chain(old.open_transactions().map(|open| open.producer)) {
+            self.expect_marker(producer);
+        }
     }
 
     /// Whether the transaction of this producer and epoch still needs its marker.
@@ -84,7 +106,8 @@ impl<F: Fs> Log<F> {
                 .producers
                 .transactions
                 .maybe_open
-                .contains(&producer.id),
+                .get(&producer.id)
+                .is_some_and(|expected| !expected.is_written),
         }
     }
 

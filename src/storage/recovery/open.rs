@@ -291,6 +291,7 @@ impl<F: Fs> Log<F> {
         // SYNC fails from now on if records are lost, so the partition must not look healthy.
         let has_lost = end.is_some() && report.damaged > 0;
         log.health.is_damaged |= self.health.is_damaged || has_lost;
+        log.expect_markers_of(self);
         *self = log;
         Ok(has_lost)
     }

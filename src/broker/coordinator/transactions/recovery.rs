@@ -194,8 +194,8 @@ impl<F: Fs> Store<F> {
             .map_or(txn.producer, |decision| decision.producer);
         for (topic, number) in &txn.partitions {
             if let Some(key) = self.partition_key(topic, *number)
-                && self.may_hide(key)
                 && let Some(found) = self.partitions.get_mut(key)
+                && (found.log.may_hide_transactions() || found.log.is_offline())
             {
                 found.log.expect_marker(producer);
             }

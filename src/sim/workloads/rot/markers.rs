@@ -7,9 +7,11 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::{Original, run};
+use crate::fs::fault::FaultKind;
 use crate::fs::{Fs, read_file};
 use crate::record::TxnOutcome::{self, Abort, Commit};
 use crate::sim::connection::{Connection, Result};
+use crate::sim::disk::Burst;
 use crate::sim::is_long;
 use crate::sim::machine::Machine;
 use crate::sim::workloads::transactions::client::{Producer, read};
@@ -245,5 +247,26 @@ fn a_producer_continues_its_sequence_after_a_repair() {
         scene.write("3", 0..1).await;
         scene.end(Commit).await.unwrap();
         assert_eq!(scene.values(0).await, "23");
+    });
+}
+
+#[test]
+fn a_hidden_transaction_gets_its_marker_after_a_full_disk() {
+    play(Protocol::V2, Commit, async |scene| {
+        let backup = scene.damage(MARKER..BATCH + 1).await;
+        let mut text = scene.sim.connect("plain").await;
+        text.must("PUT txn/0 p").await;
+        scene.sim.sleep(3000).await;
+        scene.sim.disk.borrow_mut().bursts.push_back(Burst {
+            kind: FaultKind::NoSpaceAtSync,
+            includes_reads: false,
+            skip: 0,
+            failures: 1,
+        });
+        assert!(text.command("PUT txn/0 p").await.unwrap_err().is_storage());
+        // The broker reopens the log.
+        scene.sim.sleep(10_000).await;
+        scene.end(Commit).await.unwrap();
+        assert_eq!(scene.finish(&backup).await, scene.expected());
     });
 }

@@ -10,7 +10,7 @@
 //! ```
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::ops::Range;
 
@@ -24,6 +24,13 @@ use crate::record::{ProducerEpoch, TxnOutcome};
 pub(crate) struct OpenTxn {
     pub(crate) producer: ProducerEpoch,
     pub(crate) first_offset: i64,
+}
+
+/// The marker of a transaction whose batches may all be damaged.
+#[derive(Debug)]
+pub(in crate::storage) struct ExpectedMarker {
+    pub(in crate::storage) producer: ProducerEpoch,
+    pub(in crate::storage) is_written: bool,
 }
 
 /// A transactional batch or a marker.
@@ -75,8 +82,8 @@ pub(in crate::storage) struct Transactions {
     pub(in crate::storage) in_doubt: Option<Range<i64>>,
     /// Damage that a replay has skipped. This state may lack the batches that a repair restores.
     pub(in crate::storage) skipped: Option<i64>,
-    /// Producers whose open transaction damage may hide, until their next marker.
-    pub(in crate::storage) maybe_open: BTreeSet<i64>,
+    /// Producers whose open transaction damage may hide.
+    pub(in crate::storage) maybe_open: HashMap<i64, ExpectedMarker>,
     /// Marker offset and first offset of transactions whose marker readers cannot see yet.
     unpublished: VecDeque<(i64, i64)>,
     pub(in crate::storage) indexes: BTreeMap<i64, TxnIndex>,
@@ -117,7 +124,9 @@ impl Transactions {
         let Some(outcome) = event.outcome else {
             return self.begin(event.producer, offset);
         };
-        self.maybe_open.remove(&event.producer.id);
+        if let Some(expected) = self.maybe_open.get_mut(&event.producer.id) {
+            expected.is_written = true;
+        }
         let Some(OpenTxn { first_offset, .. }) = self.open.remove(&event.producer.id) else {
             return;
         };
