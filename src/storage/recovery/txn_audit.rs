@@ -371,6 +371,12 @@ impl Scan {
             && open.is_none_or(|open| open.first_offset > txn.first_offset)
     }
 
+    /// Whether the indexes prove that the producer had no open transaction at this abort marker.
+    /// A startup on a damaged log writes such markers.
+    fn aborts_nothing(&self, id: i64, offset: i64) -> bool {
+        (self.floor..self.covered).contains(&offset) && !self.listed.contains_key(&(id, offset))
+    }
+
     fn batch(&mut self, base: i64, head: &BatchHead, outcome: Option<TxnOutcome>) {
         let (producer @ ProducerEpoch { id, epoch }, offset) = (head.producer(), head.base_offset);
         if let Some(Scanned {
@@ -395,7 +401,8 @@ impl Scan {
             let is_compacted = hole.end <= self.floor && *hole != self.without_marker;
             let is_over =
                 offset >= self.covered && (is_compacted || self.has_ended_before_snapshot(*txn));
-            self.report(id, is_new_epoch || has_successor || is_over);
+            let is_repeated = outcome == Some(TxnOutcome::Abort) && self.aborts_nothing(id, offset);
+            self.report(id, is_new_epoch || has_successor || is_over || is_repeated);
         }
         let Some(outcome) = outcome else {
             let txn = OpenTxn {

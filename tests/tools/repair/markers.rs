@@ -111,6 +111,7 @@ fn a_partial_repair_keeps_the_proof_of_a_newer_commit() {
 struct Producer {
     client: Client,
     id_and_epoch: Vec<u8>,
+    sequence: i32,
 }
 
 impl Producer {
@@ -126,6 +127,7 @@ impl Producer {
         Self {
             client,
             id_and_epoch: response[6..].to_vec(),
+            sequence: 0,
         }
     }
 
@@ -142,7 +144,7 @@ impl Producer {
             &[0, 0x10][..],
             &[0; 20],
             &self.id_and_epoch,
-            &[0; 4],
+            &self.sequence.to_be_bytes(),
             &1_i32.to_be_bytes(),
             &[14, 0, 0, 0, 1, 2, value, 0],
         ]
@@ -158,6 +160,7 @@ impl Producer {
         ];
         let response = call(&mut self.client, 0, 3, &request);
         assert_eq!(response[Self::PARTITION.len()..][..2], [0, 0]);
+        self.sequence += 1;
     }
 
     fn commit(&mut self) {
@@ -228,4 +231,33 @@ fn an_open_transaction_that_lost_all_its_batches_keeps_its_own_outcome() {
         repair_from(0, &dir, &backup);
         assert_eq!(read(&dir, 0), expected);
     }
+}
+
+#[test]
+fn a_repeated_abort_marker_does_not_end_the_committed_transaction_before_the_damage() {
+    let dir = Dir::new();
+    let size = || fs::read(dir.log(0)).unwrap().len();
+    let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
+    let mut client = server.client();
+    ok(
+        &mut client,
+        "CREATE orders record.version=3 index.interval.bytes=1",
+    );
+    put(&mut client, "orders", 0..1, "plain");
+    let mut producer = Producer::init(&server);
+    producer.send(b'1');
+    let start = size();
+    producer.commit();
+    producer.send(b'2');
+    Producer::init(&server);
+    let end = size();
+    put(&mut client, "orders", 1..3, "plain");
+    assert!(server.stop().success());
+    zero(&dir.log(0), start..end);
+    // A reader finds the damage, and the next startup repeats the marker.
+    let response = session(&dir, |client| client.ask("READ orders 2"));
+    assert!(response.starts_with("ERR CORRUPT"), "{response}");
+    session(&dir, |_| {});
+    expect(0, &["repair", str(&dir.data), "--yes"]);
+    assert_eq!(read(&dir, 0), "p1pp");
 }
