@@ -118,12 +118,14 @@ impl<F: Fs> Store<F> {
     }
 
     /// Passes every record to `apply`, oldest first. Corrupt ranges are logged and skipped.
+    /// Returns where the last of them begins.
     pub(in crate::broker) fn replay_state(
         &mut self,
         log: StateLog,
         mut apply: impl FnMut(&Self, &StoredRecord<'_>),
-    ) -> Result<(), Error> {
+    ) -> Result<Option<i64>, Error> {
         let keys = self.partition_keys(log.topic).to_vec();
+        let mut damaged_offset = None;
         for key in keys {
             let Some(partition) = self.partitions.get(key) else {
                 continue;
@@ -149,6 +151,7 @@ impl<F: Fs> Store<F> {
                             damage.next
                         );
                         self.stats.corrupt_records += 1;
+                        damaged_offset = Some(offset);
                         damage.next
                     }
                     Err(error) => return Err(error),
@@ -162,6 +165,6 @@ impl<F: Fs> Store<F> {
                 offset = next;
             }
         }
-        Ok(())
+        Ok(damaged_offset)
     }
 }

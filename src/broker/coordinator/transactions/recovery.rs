@@ -20,8 +20,13 @@ use crate::storage::Error;
 /// The transactional id of each producer id.
 type Owners = HashMap<i64, Rc<str>>;
 
-/// The last state of each id, with the time of its record.
-type StoredStates = HashMap<Rc<str>, (Transaction, i64)>;
+/// What a replay of the state log has found.
+pub(in crate::broker) struct StoredStates {
+    /// The last state of each id, with the time and the offset of its record.
+    by_id: HashMap<Rc<str>, (Transaction, i64, i64)>,
+    /// A record before this offset may have lost its successor.
+    damaged_offset: Option<i64>,
+}
 
 impl<F: Fs> Coordinator<'_, F> {
     /// Replaces all transactions. The committed offsets are restored already.
@@ -36,9 +41,15 @@ impl<F: Fs> Coordinator<'_, F> {
         let writing: HashSet<_> = open
             .map(|open| (open.producer.id, open.producer.epoch))
             .collect();
-        let mut states: Vec<_> = states.into_iter().collect();
-        states.order_by(|(a, _), (b, _)| a.cmp(b));
-        for (id, (mut txn, updated_ms)) in states {
+        let mut by_id: Vec<_> = states.by_id.into_iter().collect();
+        by_id.order_by(|(a, _), (b, _)| a.cmp(b));
+        for (id, (mut txn, updated_ms, offset)) in by_id {
+            let is_writing = writing.contains(&(txn.producer.id, txn.producer.epoch));
+            let is_unreliable =
+                Some(offset) < states.damaged_offset && self.store.may_end_next(&txn, is_writing);
+            if is_unreliable {
+                txn.reopen(now.wall_ms);
+            }
             self.store.expect_markers(&txn);
             txn.keep_connection(old.get(&id));
             owners.insert(txn.producer.id, Rc::clone(&id));
@@ -51,11 +62,14 @@ impl<F: Fs> Coordinator<'_, F> {
             };
             let elapsed_ms = self.store.context.idle_ms(since_ms);
             self.transactions.insert(&id, txn, elapsed_ms, now);
+            if is_unreliable {
+                // After a repair, the stored decision would apply to the batches that follow now.
+                self.transactions.update(&id, now, |_| {});
+            }
             let Some(decision) = decision else { continue };
             owners.insert(decision.producer.id, Rc::clone(&id));
             // A transaction begins only after the previous one is complete. Were that one left pending, `adopt` would abort the new batches as orphans.
-            let has_successor =
-                current != decision.producer && writing.contains(&(current.id, current.epoch));
+            let has_successor = current != decision.producer && is_writing;
             if !has_successor && (has_offsets || lacks_markers) {
                 // The decision is stored again first: this start may have failed to sync it.
                 self.transactions.update(&id, now, |_| {});
@@ -109,14 +123,14 @@ impl<F: Fs> Coordinator<'_, F> {
 
     pub(in crate::broker) fn replay_transactions(&mut self) -> Result<StoredStates, Error> {
         let mut states = HashMap::new();
-        self.store.replay_state(STATE, |store, stored| {
+        let damaged_offset = self.store.replay_state(STATE, |store, stored| {
             let key = stored.record.key.and_then(unescape);
             let id = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
             match (id, stored.record.value.map(Transaction::decode)) {
                 (Some(id), None) => drop(states.remove(id)),
                 (Some(id), Some(Some(mut txn))) => {
                     store.drop_finished(&mut txn);
-                    drop(states.insert(Rc::from(id), (txn, stored.record.timestamp)));
+                    states.insert(Rc::from(id), (txn, stored.record.timestamp, stored.offset));
                 }
                 _ => log::warn!(
                     "{} has an invalid record at offset {}",
@@ -125,7 +139,10 @@ impl<F: Fs> Coordinator<'_, F> {
                 ),
             }
         })?;
-        Ok(states)
+        Ok(StoredStates {
+            by_id: states,
+            damaged_offset,
+        })
     }
 
     /// After a power cut under `--fsync never`, a log may know a later epoch than the state does, and would refuse the id's next producers.
@@ -185,6 +202,21 @@ impl<F: Fs> Store<F> {
     fn may_hide(&self, key: PartitionKey) -> bool {
         self.log(key)
             .is_some_and(crate::storage::Log::may_hide_transactions)
+    }
+
+    /// Whether the markers of a decision could end the producer's next transaction, if damage has
+    /// destroyed the record of its beginning. `is_writing`: the current epoch has open batches.
+    fn may_end_next(&self, txn: &Transaction, is_writing: bool) -> bool {
+        if txn.decision.is_none() || txn.is_transient {
+            return false;
+        }
+        let is_damaged = |(topic, number): &(Rc<str>, u32)| {
+            self.partition_key(topic, *number)
+                .is_some_and(|key| self.may_hide(key))
+        };
+        // An intact partition without its marker shows that no other transaction has begun.
+        let may_be_hidden = !txn.partitions.is_empty() && txn.partitions.iter().all(is_damaged);
+        may_be_hidden || txn.has_stale_decision && is_writing
     }
 
     /// Makes a stored transaction end with a marker in each of its damaged partitions.

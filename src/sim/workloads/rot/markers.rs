@@ -270,3 +270,24 @@ fn a_hidden_transaction_gets_its_marker_after_a_full_disk() {
         assert_eq!(scene.finish(&backup).await, scene.expected());
     });
 }
+
+#[test]
+fn a_transaction_whose_state_is_damaged_does_not_take_the_previous_decision() {
+    // In the first case, the data partition loses only a plain record.
+    for (protocol, hidden) in [
+        (Protocol::V1, 0),
+        (Protocol::V1, BATCH),
+        (Protocol::V2, BATCH),
+    ] {
+        play(protocol, Abort, async move |scene| {
+            let state = Original::all(&scene.sim, "__transaction_state", ".log").remove(0);
+            // Each of the last two records adds a partition.
+            for (start, head) in state.entries().into_iter().rev().take(2) {
+                state.flip(&scene.sim, start + head.length as usize - 8, 1);
+            }
+            let backup = scene.damage(hidden..hidden + 1).await;
+            scene.end(Abort).await.unwrap();
+            assert_eq!(scene.finish(&backup).await, scene.expected());
+        });
+    }
+}
