@@ -335,6 +335,9 @@ fn run_turn(sim: &Sim, server: &mut Server<FaultFs<MemFs>, ServerEnd>, now: Now)
         sim.sometimes("power cut after early output", true);
         sim.crash(Crash::PowerCut(seed));
     }
+    if sim.ticks_early.get() {
+        server.broker.tick(sim);
+    }
     server.finish_turn();
 }
 

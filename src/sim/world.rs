@@ -61,6 +61,8 @@ pub(super) struct World {
     pub(super) bulk_bytes: Cell<Option<usize>>,
     /// Whether the broker treats its disk as slow, whatever it measures.
     pub(super) has_slow_disk: Cell<bool>,
+    /// Whether background work also runs before the flush, as a caller of `Broker::tick` may do.
+    pub(super) ticks_early: Cell<bool>,
     /// Whether fault rules may refuse, disconnect or delay any Kafka request.
     pub(super) has_fault_rules: Cell<bool>,
     /// The step since which every turn has ended with suspended coordinators.
@@ -121,6 +123,7 @@ impl Sim {
             suspended_steps: RefCell::default(),
             bulk_bytes: Cell::default(),
             has_slow_disk: Cell::default(),
+            ticks_early: Cell::default(),
             has_fault_rules: Cell::default(),
             suspended_since: Cell::default(),
             next_wakeup: Cell::default(),

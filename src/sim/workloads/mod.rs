@@ -3,6 +3,7 @@
 mod backup;
 mod counter;
 mod defaults;
+mod expiry;
 mod fault_rules;
 mod health;
 mod membership;
