@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::api::limits::CONNECTIONS;
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
 use crate::broker::Gate;
 use crate::clock::Warnings;
@@ -51,10 +52,11 @@ impl Refused {
         gate: &mut Gate<'_, F>,
     ) {
         let now = gate.now();
-        let (setting, reason) = match limit {
+        let (setting, reason, remedy) = match limit {
             Limit::Total(max) => (
                 format!("max_connections={max}"),
                 format!("{} already (--max-connections)", counted(max, "connection")),
+                CONNECTIONS.remedy,
             ),
             Limit::PerIp(ip, max) => (
                 format!("peer={ip} max_connections_per_ip={max}"),
@@ -62,17 +64,18 @@ impl Refused {
                     "{} from {ip} already (--max-connections-per-ip)",
                     counted(max, "connection")
                 ),
+                "close unused clients, or restart with a higher --max-connections-per-ip",
             ),
         };
         if self.warnings.is_due(now.mono) {
-            log::warn!("connections are refused: {setting}");
+            log::warn!("connections are refused: {setting}; {remedy}");
         }
         let (code, message) = (
             ErrorCode::TooManyConnections,
-            format!("the broker serves {reason}"),
+            format!("the broker serves {reason}; {remedy}"),
         );
         session.list_refusal(code.word(), &message, gate);
-        session.refuse(ApiError::new(code, message + "; try again later"));
+        session.refuse(ApiError::new(code, message));
         if self.waiting.len() < WAITING_MAX {
             self.waiting.push_back((now.mono + SILENCE, session.id()));
         } else {

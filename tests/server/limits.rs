@@ -36,6 +36,7 @@ fn one_connection_too_many_is_told_so_and_one_that_leaves_makes_room() {
             reply.starts_with("ERR TOO_MANY_CONNECTIONS ") && reply.contains('3'),
             "{reply}"
         );
+        assert!(reply.contains("a higher --max-connections"), "{reply}");
     }
     for client in &mut clients {
         assert_eq!(
