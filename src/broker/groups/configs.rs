@@ -136,11 +136,12 @@ impl GroupConfigs {
         changes: &[(&str, &str)],
     ) -> Result<GroupOverrides, ApiError> {
         let mut overrides = self.of(group).clone();
-        if overrides.is_empty() && self.overrides.len() >= GROUP_CONFIGS.max {
-            return Err(GROUP_CONFIGS.refuse(ErrorCode::InvalidConfig).into());
-        }
         for &(name, value) in changes {
             set_group_config(&mut overrides, name, value)?;
+        }
+        let is_new = !overrides.is_empty() && !self.overrides.contains_key(group);
+        if is_new && self.overrides.len() >= GROUP_CONFIGS.max {
+            return Err(GROUP_CONFIGS.refuse(ErrorCode::InvalidConfig).into());
         }
         for (interval, timeout) in [false, true].map(timers) {
             let [interval_ms, timeout_ms] =
@@ -173,5 +174,24 @@ impl GroupConfigs {
             heartbeat_interval,
             session_timeout,
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn at_the_limit_only_a_change_that_adds_a_group_is_refused() {
+        const NAME: &str = "share.delivery.count.limit";
+        let mut configs = GroupConfigs::default();
+        for group in (0..GROUP_CONFIGS.max).map(|number| number.to_string()) {
+            let overrides = configs.altered(&group, &[(NAME, "3")]).unwrap();
+            configs.set(&group, overrides);
+        }
+        configs.altered("new", &[(NAME, "3")]).unwrap_err();
+        configs.altered("new", &[(NAME, "default")]).unwrap();
+        configs.altered("0", &[(NAME, "4")]).unwrap();
     }
 }
