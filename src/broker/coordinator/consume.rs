@@ -3,8 +3,8 @@
 use super::Coordinator;
 use crate::api::messages::OF_PARTITION;
 use crate::api::{
-    CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec, RequestError,
-    Response, StartAt, TailEvent, Target, invalid_request,
+    AckMode, CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec,
+    RequestError, Response, StartAt, TailEvent, Target, invalid_request,
 };
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{Acknowledged, Leave, Member, Next, SubscriptionId, Ticket};
@@ -42,7 +42,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups.set_time(now.wall_ms);
         let partitions = self.store.partition_keys(&topic).len();
         if !self.groups.committed.has_topic(consume.group, &topic) {
-            // With `ack=auto`, no response would tell the consumer that its commits fail.
+            // Otherwise it would get records that it cannot commit.
             let place = Place::new(consume.group, &topic, 0);
             self.groups.committed.check(place, &Commit::at(0))?;
         }
@@ -176,6 +176,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 if let Err(error) = self.groups.commit(subscription, partition, below) {
                     self.groups.take_back(subscription, partition);
                     self.renew_deadline(connection);
+                    self.end_auto_consumer(connection, &error);
                     return Err(error);
                 }
                 if let Some(found) = self.groups.get(subscription) {
@@ -185,6 +186,15 @@ impl<F: Fs> Coordinator<'_, F> {
             }
         };
         Ok(Ticket::done(awaits_flush))
+    }
+
+    /// With `ack=auto`, only the end of the CONSUME can report that a limit refuses its commits.
+    fn end_auto_consumer(&mut self, connection: ConnectionId, error: &RequestError) {
+        let member = self.groups.member(connection);
+        if member.is_some_and(|member| member.ack == AckMode::Auto) {
+            self.store.waiters.end_one(connection, error.clone());
+            self.leave(connection, Leave::Stopped);
+        }
     }
 
     /// A consumer's time to acknowledge something has changed.

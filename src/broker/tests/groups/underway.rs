@@ -166,3 +166,23 @@ fn a_consumer_without_acknowledgements_whose_time_is_over_loses_what_it_has_not_
     assert_eq!(given(&mut rig, BOB), [1, 2]);
     assert_eq!(committed(&mut rig), Some(1));
 }
+
+#[test]
+fn a_commit_that_a_limit_refuses_ends_the_consume_and_frees_its_partition() {
+    let mut rig = rig_with(FsyncPolicy::Never, 2);
+    let consume = consume_auto(&mut rig, ALICE);
+    assert_eq!(given(&mut rig, ALICE), [0, 1]);
+    for number in 0..crate::api::limits::GROUP_TOPICS.max {
+        let group = number.to_string();
+        let place = Place::new(group.as_bytes(), "t", 0);
+        rig.broker.groups.committed.set(place, Commit::at(0), 0);
+    }
+    take(&mut rig, ALICE, consume, 2);
+    let Resumed::Ended(Response::Error(error)) = rig.resume(ALICE) else {
+        panic!("the consumer was not told");
+    };
+    assert!(error.message.contains("groups delete"), "{error:?}");
+    rig.reply(&Request::Forget(b"7"));
+    consume_auto(&mut rig, BOB);
+    assert_eq!(given(&mut rig, BOB), [0, 1]);
+}
