@@ -41,6 +41,8 @@ pub(crate) struct Subject {
 pub(crate) enum RefusalKind {
     #[default]
     Plain,
+    /// The request would exceed a limit of stored state.
+    Limit,
     /// A topic or schema does not exist. Clients look before they create, so its creation withdraws the entry.
     Missing,
     /// A denial, a storage error or a failed connection. The log has its own line, and the reason may name what the client must not know.
@@ -118,7 +120,9 @@ impl Refusals {
             self.evict();
         }
         match refusal.kind {
-            RefusalKind::Plain | RefusalKind::Injected => self.log(&refusal, now),
+            RefusalKind::Plain | RefusalKind::Limit | RefusalKind::Injected => {
+                self.log(&refusal, now);
+            }
             RefusalKind::Missing
                 if self.delayed.len() < ENTRIES_MAX
                     && self.delayed.iter().all(|(_, it)| *it != refusal.subject) =>

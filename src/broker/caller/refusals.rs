@@ -83,7 +83,7 @@ impl<F: Fs> Caller<'_, F> {
             .filter(move |entry| {
                 let subject = &entry.subject;
                 let is_own = subject.user == user && subject.host == host;
-                let is_of_group = entry.kind == RefusalKind::Plain
+                let is_of_group = matches!(entry.kind, RefusalKind::Plain | RefusalKind::Limit)
                     && subject.group.is_some()
                     && subject.transactional_id.is_none();
                 sees_all

@@ -218,6 +218,9 @@ impl<F: Fs> Caller<'_, F> {
                     .iter()
                     .map(|(kind, message)| Concern::of_warning(kind, message)),
             );
+        } else if sees_cluster && let Some(message) = self.general().limits_warning() {
+            // Some limits slow a queue down or evict producers, without any refusal.
+            found.push(Concern::new(Rank::Note, "broker_warning", &message));
         }
         let is_open =
             |name: &Vec<u8>| self.may(Read, Topic(name)) && self.may(DescribeConfigs, Topic(name));

@@ -71,9 +71,22 @@ fn names_group(refusal: &Refusal, group: &[u8]) -> bool {
         .is_some_and(|name| name.as_bytes() == group)
 }
 
+/// Whether the refusal keeps a consumer from working in its group.
+fn prevents_join(refusal: &Refusal) -> bool {
+    match (&*refusal.subject.api, &*refusal.subject.error) {
+        ("CONSUME" | "TAKE" | "ShareFetch", _) => refusal.kind == RefusalKind::Limit,
+        (api, "GROUP_ID_NOT_FOUND") => api.ends_with("GroupHeartbeat"),
+        (_, error) => JOIN_ERRORS.contains(&error),
+    }
+}
+
 /// See [`Facts::refused_commit`].
 fn refused_commit(refusal: &Refusal, group: &[u8]) -> Option<(Duration, String, String)> {
-    let is_commit = matches!(&*refusal.subject.api, "OffsetCommit" | "TxnOffsetCommit");
+    let is_commit = match &*refusal.subject.api {
+        "OffsetCommit" | "TxnOffsetCommit" => true,
+        "COMMIT" | "AddOffsetsToTxn" => refusal.kind == RefusalKind::Limit,
+        _ => false,
+    };
     let is_former_member = matches!(
         &*refusal.subject.error,
         "UNKNOWN_MEMBER_ID" | "FENCED_MEMBER_EPOCH" | "FENCED_INSTANCE_ID"
@@ -158,11 +171,9 @@ impl<F: Fs> Broker<F> {
         }
         let refusals = viewer.visible_refusals();
         work::charge(refusals.len() * work::ITEM);
-        let refused = refusals.iter().find(|refusal| {
-            let (api, error) = (&refusal.subject.api, &*refusal.subject.error);
-            let is_other_type = error == "GROUP_ID_NOT_FOUND" && api.ends_with("GroupHeartbeat");
-            names_group(refusal, facts.group) && (JOIN_ERRORS.contains(&error) || is_other_type)
-        });
+        let refused = refusals
+            .iter()
+            .find(|it| names_group(it, facts.group) && prevents_join(it));
         facts.refused_join = refused.map(|refusal| {
             let Refusal {
                 subject,
@@ -170,11 +181,11 @@ impl<F: Fs> Broker<F> {
                 fix,
                 ..
             } = refusal;
-            let client = quoted(subject.client.as_bytes());
-            let evidence = format!(
-                "Client {client} at {} cannot be a member: {reason}.",
-                subject.host
-            );
+            let client = match &*subject.client {
+                "" => "A client".to_owned(),
+                id => format!("Client {}", quoted(id.as_bytes())),
+            };
+            let evidence = format!("{client} at {} cannot be a member: {reason}.", subject.host);
             let fix = if fix.is_empty() {
                 "change its settings"
             } else {

@@ -22,7 +22,8 @@ pub(super) fn record<F: Fs>(
     for failure in &exchange.response.failures {
         let error = &*failure.error;
         let injected = exchange.fault.filter(|fault| fault.error == Some(error));
-        if injected.is_none() && is_normal(request, error, is_lookup) {
+        let limit = exchange.limit.as_ref().filter(|it| it.explains(failure));
+        if injected.is_none() && limit.is_none() && is_normal(request, error, is_lookup) {
             continue;
         }
         // A Kafka response names the topic itself, if the error concerns one.
@@ -41,11 +42,11 @@ pub(super) fn record<F: Fs>(
             caller.add_refusal(subject, RefusalKind::Injected, |_| [reason, fix]);
             continue;
         }
-        if let Some(limit) = exchange.limit.as_ref().filter(|it| it.explains(failure)) {
+        if let Some(limit) = limit {
             // A commit in many topics would fill the list with one reason.
             if !std::mem::replace(&mut has_listed_limit, true) {
                 let text = [limit.reason.clone(), limit.fix.to_owned()];
-                caller.add_refusal(subject, RefusalKind::Plain, |_| text);
+                caller.add_refusal(subject, RefusalKind::Limit, |_| text);
             }
             continue;
         }
@@ -74,10 +75,8 @@ pub(super) fn record<F: Fs>(
                 None => reason.to_owned(),
             };
             let name = topic.filter(|topic| is_plain_name(topic));
-            [
-                reason,
-                row.fix.replace("NAME", name.map_or("NAME", |name| name)),
-            ]
+            let fix = row.fix.replace("NAME", name.map_or("NAME", |name| name));
+            [reason, fix]
         });
     }
 }

@@ -379,3 +379,13 @@ fn a_refusal_at_a_limit_names_it_and_its_remedy_even_if_the_response_cannot() {
         assert!(text.contains("(--max-topics); delete unused"), "{text}");
     }
 }
+
+#[test]
+fn a_reached_limit_is_listed_for_a_queue_and_noted_for_any_name() {
+    let (server, mut client, _dir) = start(&["--max-topics=1"]);
+    let answer = stdout(&mut command(&server, "explain orders"));
+    assert_contains(&answer, &["% of the limit", "--max-topics"]);
+    client.ask("QUEUE jobs errors.deadletterqueue.topic.name=failed");
+    let refusals = texts(&mut client, "REFUSALS").concat();
+    assert_contains(&refusals, &["group=jobs", "a higher --max-topics"]);
+}

@@ -220,6 +220,9 @@ fn the_partitions_of_all_consume_groups_are_limited() {
     let late = rig.connect("CONSUME late u\n");
     rig.settle();
     assert_eq!((refused(&members), refused(&[late])), (0, 1));
+    let diagnosis = rig.lines("DIAGNOSE late\n");
+    assert!(diagnosis.contains("member_refused"), "{diagnosis}");
+    assert!(diagnosis.contains("stop unused consumers"), "{diagnosis}");
     rig.lines("PARTITIONS t 51\n");
     assert_eq!(refused(&members), 2);
     rig.lines("CONSUME late u\n");
