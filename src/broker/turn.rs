@@ -130,6 +130,11 @@ impl<F: Fs> Broker<F> {
         self.store.durability.deferred.is_syncing()
     }
 
+    /// Waits up to `timeout` for a background sync of bulk appends to end.
+    pub(crate) fn wait_for_deferred_sync(&mut self, timeout: Duration) {
+        self.store.durability.deferred.wait_for_sync(timeout);
+    }
+
     #[cfg(test)]
     pub(crate) fn defer_small_appends(&mut self) {
         self.store.durability.deferred.takes_small = true;

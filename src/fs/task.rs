@@ -9,8 +9,9 @@
 use std::any::Any;
 use std::fmt;
 use std::panic::resume_unwind;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 
 /// A piece of work that may still be under way. Dropped, it is waited for: nothing goes on behind the back of who began it.
 pub struct Task<T>(State<T>);
@@ -21,7 +22,12 @@ type AnyResult = Box<dyn Any + Send>;
 enum State<T> {
     Over(T),
     /// Gives `None` only if there was no work. The function restores the result's type.
-    Running(JoinHandle<Option<AnyResult>>, fn(AnyResult) -> Option<T>),
+    /// The channel closes when the work ends.
+    Running(
+        JoinHandle<Option<AnyResult>>,
+        fn(AnyResult) -> Option<T>,
+        Receiver<()>,
+    ),
     /// Not begun before it was asked for so often, or waited for.
     PutOff(u32, Box<dyn FnOnce() -> T>),
     Taken,
@@ -42,7 +48,7 @@ impl<T> Task<T> {
     pub fn is_over(&mut self) -> bool {
         match &mut self.0 {
             State::Over(_) | State::Taken => true,
-            State::Running(thread, _) => thread.is_finished(),
+            State::Running(thread, ..) => thread.is_finished(),
             State::PutOff(looks, _) => {
                 *looks = looks.saturating_sub(1);
                 *looks == 0
@@ -59,6 +65,16 @@ impl<T> Task<T> {
         }
     }
 
+    /// Waits until its thread has ended, but no longer than `timeout`.
+    pub(crate) fn wait_for(&mut self, timeout: Duration) {
+        if let State::Running(_, _, ended) = &self.0
+            && ended.recv_timeout(timeout) == Err(RecvTimeoutError::Disconnected)
+        {
+            let task = std::mem::replace(self, Self(State::Taken));
+            *self = Self::over(task.wait());
+        }
+    }
+
     /// Lets it go on by itself, or not begin: for work that changes nothing, and whose result is of no interest any more.
     pub fn leave(mut self) {
         self.0 = State::Taken;
@@ -67,7 +83,7 @@ impl<T> Task<T> {
     fn finish(&mut self) -> std::thread::Result<Option<T>> {
         match std::mem::replace(&mut self.0, State::Taken) {
             State::Over(result) => Ok(Some(result)),
-            State::Running(thread, downcast) => Ok(thread.join()?.and_then(downcast)),
+            State::Running(thread, downcast, _) => Ok(thread.join()?.and_then(downcast)),
             State::PutOff(_, work) => Ok(Some(work())),
             State::Taken => Ok(None),
         }
@@ -81,11 +97,15 @@ impl<T: Send + 'static> Task<T> {
         let (give, take) = channel();
         match start_thread(take) {
             Ok(thread) => {
+                let (running, ended) = channel::<()>();
                 // It waits for nothing else, so it is there to take it.
-                let _ = give.send(Box::new(|| Box::new(work())));
-                Self(State::Running(thread, |result| {
-                    Some(*result.downcast().ok()?)
-                }))
+                let _ = give.send(Box::new(move || {
+                    let result = work();
+                    drop(running);
+                    Box::new(result)
+                }));
+                let downcast = |result: AnyResult| Some(*result.downcast().ok()?);
+                Self(State::Running(thread, downcast, ended))
             }
             Err(error) => {
                 log::debug!("cannot start a background thread: {error}");
@@ -283,6 +303,19 @@ mod tests {
             std::thread::yield_now();
         }
         assert_eq!(work.wait(), 42);
+    }
+
+    #[test]
+    fn a_timed_wait_ends_with_the_timeout_or_with_the_work() {
+        let (release, released) = channel::<()>();
+        let mut work = Task::on_thread(move || released.recv().is_err());
+        work.wait_for(Duration::from_millis(1));
+        let was_over = work.is_over();
+        drop(release);
+        assert!(!was_over);
+        work.wait_for(Duration::MAX);
+        assert!(work.is_over());
+        assert!(work.wait());
     }
 
     #[test]

@@ -173,6 +173,7 @@ impl<F: Fs> EventLoop<F> {
         let due_in = due.map(|at| at.saturating_sub(self.server.now().mono));
         let timeout = earliest(&[self.server.timeout(), due_in]);
         let timeout = self.server.begin_wait(timeout);
+        let timeout = self.server.wait_for_bulk_sync(timeout);
         self.wait(timeout)?;
         let now = self.server.now();
         if self.heap.next_check <= now.mono

@@ -61,6 +61,16 @@ impl Deferred {
     pub(in crate::broker) fn is_syncing(&self) -> bool {
         !self.syncs.is_empty()
     }
+
+    /// Waits up to `timeout` for the first thread that still syncs.
+    pub(in crate::broker) fn wait_for_sync(&mut self, timeout: Duration) {
+        for syncs in &mut self.syncs {
+            if !syncs.task.is_over() {
+                syncs.task.wait_for(timeout);
+                break;
+            }
+        }
+    }
 }
 
 impl<F: Fs> Store<F> {

@@ -56,6 +56,11 @@ impl Bulk {
         }
     }
 
+    /// Whether another connection has had input recently.
+    fn has_others(&self, now: Duration) -> bool {
+        self.last_other.is_some_and(|at| now < at + SLICING_TIME)
+    }
+
     /// Classifies a connection after its input, which had so many bytes.
     #[inline]
     pub(super) fn note_input(
@@ -95,11 +100,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         }
         let mut slice = self.phase_work;
-        if self
-            .bulk
-            .last_other
-            .is_some_and(|at| self.now.mono < at + SLICING_TIME)
-        {
+        if self.bulk.has_others(self.now.mono) {
             let took = self.clock.mono().saturating_sub(self.now.mono);
             let share = usize::try_from(took.as_nanos() / NANOS_PER_BYTE).unwrap_or(usize::MAX);
             let least = READ_BYTES.max(self.limits.read_budget / SLICES_PER_BUDGET);
@@ -142,6 +143,23 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 }
             }
         }
+    }
+
+    /// While only bulk connections are active, spends poll's timeout on waiting for their sync,
+    /// whose end would not wake poll. Returns the timeout that is left.
+    #[inline]
+    pub(in crate::net) fn wait_for_bulk_sync(
+        &mut self,
+        timeout: Option<Duration>,
+    ) -> Option<Duration> {
+        if !self.broker.is_syncing_deferred()
+            || timeout != Some(SYNC_POLL)
+            || self.bulk.has_others(self.now.mono)
+        {
+            return timeout;
+        }
+        self.broker.wait_for_deferred_sync(SYNC_POLL);
+        Some(Duration::ZERO)
     }
 
     /// How long poll may wait, if bulk connections need another turn.

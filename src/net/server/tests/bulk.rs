@@ -62,6 +62,20 @@ fn others_are_served_during_a_bulk_sync_and_see_its_records_only_afterwards() {
 }
 
 #[test]
+fn the_loop_waits_for_a_bulk_sync_only_while_other_clients_are_idle() {
+    let (mut rig, _, bulk) = backfill();
+    rig.pass_seconds(1);
+    rig.send(&bulk, large_batch());
+    rig.settle();
+    let timeout = rig.server.timeout();
+    assert!(timeout > Some(Duration::ZERO));
+    assert_eq!(rig.server.wait_for_bulk_sync(timeout), Some(Duration::ZERO));
+    rig.lines("PUT other b\n");
+    assert!(rig.server.broker.is_syncing_deferred());
+    assert_eq!(rig.server.wait_for_bulk_sync(timeout), timeout);
+}
+
+#[test]
 fn a_failed_bulk_sync_refuses_its_records() {
     let (mut rig, files, bulk) = syncing();
     files.arm(Fault {
