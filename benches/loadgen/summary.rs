@@ -48,13 +48,19 @@ struct Answer {
 impl Answer {
     fn measure(title: &'static str, workload: Workload, options: &Options) -> Result<Self> {
         let parent = options.common.parent();
+        let mut limit = workload.clone();
+        if limit.mode == Mode::Fetch {
+            // The floor repeats one response, which stays in the CPU cache. With a large file, the
+            // client's copy from memory bounds both servers, and noise decides which is faster.
+            limit.records = 1;
+        }
         let (mut broker, mut floor) = (Vec::new(), Vec::new());
         for round in 0..if options.common.quick { 2 } else { ROUNDS } {
             if round % 2 == 0 {
                 broker.extend(workload.on_own_broker(parent)?);
-                floor.extend(workload.on_floor(parent)?);
+                floor.extend(limit.on_floor(parent)?);
             } else {
-                floor.extend(workload.on_floor(parent)?);
+                floor.extend(limit.on_floor(parent)?);
                 broker.extend(workload.on_own_broker(parent)?);
             }
         }
@@ -153,7 +159,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     println!("{}", machine::describe(&machine::data_parent(parent)));
     println!("{}\n", conditions(options));
     println!("{}", table(&answers));
-    println!("The limit is a minimal server that moves and stores the same bytes.");
+    println!(
+        "The limit is a minimal server that stores requests unparsed, and repeats one response."
+    );
     if let Some(arrival) = answers.last() {
         println!(
             "Each figure is the median of {} alternating rounds, with their range below it.",

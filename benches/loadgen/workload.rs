@@ -14,7 +14,7 @@ use super::roundtrip::ReplyEnd;
 use super::{TOPIC, fetch, pipeline, roundtrip, tail};
 use crate::support::broker::{Broker, Client};
 use crate::support::cleanup::TempDir;
-use crate::support::process::{OneCore, cpu_time};
+use crate::support::process::{Pinned, cpu_time};
 use crate::support::{Result, machine, units};
 
 /// A file of the floor is no longer than this: it must stay in memory.
@@ -353,6 +353,7 @@ impl Workload {
             shape,
             depth,
             rate: None,
+            time: None,
             connections: 1,
             ..self.clone()
         }
@@ -386,6 +387,7 @@ impl Workload {
             follow,
             decode: self.decode && who != "floor",
         };
+        let _apart = pid.and_then(Pinned::apart);
         let before = pid.map(cpu_time);
         let fetched = fetch::run(&plan)?;
         Ok(self.outcome(
@@ -424,7 +426,7 @@ impl Workload {
         let request = self.shape.request(0, &mut Values::new(1));
         let records_each = self.shape.records_per_request();
         let times = self.records.div_ceil(records_each);
-        let _together = pid.and_then(OneCore::with);
+        let _together = pid.and_then(Pinned::together);
         let before = pid.map(cpu_time);
         let recorded = roundtrip::run(self.bar(who), addr, &request, end, times, records_each)?;
         Ok(self.outcome(

@@ -34,32 +34,44 @@ fn cpu_ticks(pid: u32) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// This process and another one share a core until this is dropped.
+/// This process and another one each stay on one core until this is dropped.
 ///
 /// Where two that wait for each other run is chance otherwise, and to wake somebody on another core takes longer than all that
 /// is to be compared.
 #[derive(Debug)]
-pub(crate) struct OneCore {
+pub(crate) struct Pinned {
     /// The cores that this process may use otherwise.
     before: String,
 }
 
-impl OneCore {
+impl Pinned {
+    /// Both share a core.
+    pub(crate) fn together(pid: u32) -> Option<Self> {
+        Self::new(pid, true)
+    }
+
+    /// Each has its own core, if there are two.
+    pub(crate) fn apart(pid: u32) -> Option<Self> {
+        Self::new(pid, false)
+    }
+
     /// `None` where the system does not let them, or has no `taskset`.
-    pub(crate) fn with(pid: u32) -> Option<Self> {
+    fn new(pid: u32, is_shared: bool) -> Option<Self> {
         let status = fs::read_to_string("/proc/self/status").ok()?;
         let mut lines = status.lines();
         let before = lines.find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
         let before = before.trim().to_owned();
+        let first = before.split([',', '-']).next()?;
         let last = before.rsplit([',', '-']).next()?;
+        let other = if is_shared { last } else { first };
         let own = std::process::id();
-        let is_set = set_cores(pid, last) && set_cores(own, last);
-        let together = Self { before };
-        is_set.then_some(together)
+        let is_set = set_cores(pid, other) && set_cores(own, last);
+        let pinned = Self { before };
+        is_set.then_some(pinned)
     }
 }
 
-impl Drop for OneCore {
+impl Drop for Pinned {
     fn drop(&mut self) {
         set_cores(std::process::id(), &self.before);
     }
