@@ -136,7 +136,7 @@ impl<F: Fs> Caller<'_, F> {
         let store = &mut self.own_state().store;
         store.note_positioned(client);
         let (key, _) = store.find_partition(target).ok()?;
-        store.reset_offset(client, key)
+        store.note_reset_lookup(client, key)
     }
 
     /// Notes where a connection begins to fetch.

@@ -76,7 +76,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// What `latest` means for a client during its reset.
-    pub(in crate::broker) fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
+    fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
         let reset = self
             .recent_rollback()?
             .resets
@@ -85,14 +85,29 @@ impl<F: Fs> Store<F> {
             .filter(|_| self.context.idle_ms(reset.time_ms) < RESET_MS)
     }
 
-    /// Ends the reset of a member that begins to fetch without skipping a new record.
+    /// Notes that a client has looked up an offset. Returns what `latest` means for it.
+    pub(in crate::broker) fn note_reset_lookup(
+        &mut self,
+        client: u64,
+        key: PartitionKey,
+    ) -> Option<i64> {
+        let id = hash((client, self.place(key)));
+        let reset = self.rollback.file.latest.as_mut()?.resets.get_mut(&id)?;
+        reset.lookups = reset.members.min(reset.lookups + 1);
+        self.reset_offset(client, key)
+    }
+
+    /// Ends the reset of a member that begins to fetch without skipping a new record. A fetch that
+    /// follows no lookup comes from another consumer with the same client id.
     pub(in crate::broker) fn complete_reset(&mut self, client: u64, part: &FetchPart) {
         if let Some(key) = self.partition_key(&part.topic, part.partition)
             && self.reset_offset(client, key) >= Some(part.offset)
             && let id = hash((client, self.place(key)))
             && let Some(latest) = &mut self.rollback.file.latest
             && let Some(reset) = latest.resets.get_mut(&id)
+            && reset.lookups > 0
         {
+            reset.lookups -= 1;
             reset.members = reset.members.saturating_sub(1);
             if reset.members == 0 {
                 latest.resets.remove(&id);

@@ -74,6 +74,9 @@ pub(crate) struct EvictedMember {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Reset {
     pub(crate) members: u64,
+    /// Those of them that have looked up an offset.
+    #[serde(skip)]
+    pub(crate) lookups: u64,
     pub(crate) time_ms: i64,
 }
 
