@@ -97,12 +97,18 @@ impl<F: Fs> Caller<'_, F> {
             names_partitions && self.has_members(group) && self.may(Read, Group(group.as_bytes()));
         let (client, application, now) =
             (self.client_key(), self.application_key(group), self.now());
+        let uncommitted: Vec<_> = uncommitted.collect();
+        let has_offsets = uncommitted.is_empty()
+            && (names_partitions || !self.committed_offsets(group).is_empty());
         let store = &mut self.own_state().store;
         store.note_positioned(client);
-        store.admit_producers(application);
+        // Without an offset to return to, a consumer keeps its position until it rejoins.
+        if is_member || has_offsets {
+            store.admit_producers(application);
+        }
         if is_member {
             store.note_rejoin(group, now);
-            let places = self.subscribed_by_caller(group, uncommitted.collect());
+            let places = self.subscribed_by_caller(group, uncommitted);
             let store = &mut self.own_state().store;
             store.begin_resets(group, client, places, now);
         }

@@ -418,8 +418,10 @@ fn a_transaction_that_names_no_member_must_return_to_the_committed_offsets() {
         assert_eq!(stage_after_kill("second", GROUP, 4).await, EVICTED);
         for _ in 0..2 {
             assert_eq!(stage_after_kill("third", "unknown", 4).await, EVICTED);
+            let stale = &mut connect_as(&sim, "consumer").await;
+            assert_eq!(committed(stale, "unknown").await, Ok(-1));
         }
-        // This group has no consumer that could fetch its offsets.
+        // This group has no consumer that could rejoin.
         sim.sleep(35_000).await;
         assert_eq!(
             stage(&mut sim.connect("app").await, "third", "unknown", 7).await,
