@@ -104,10 +104,10 @@ impl Recorder {
         self.start
     }
 
-    /// Whether the time of the run is over.
+    /// Whether the time of the run is over. Figures and charts need at least one response.
     pub(crate) fn is_time_over(&self) -> bool {
         let time = self.extent.time;
-        time.is_some_and(|time| self.start.elapsed() >= time)
+        self.records > 0 && time.is_some_and(|time| self.start.elapsed() >= time)
     }
 
     /// `requests` requests, each of so many records, were answered at `now`, each after `latency`.
