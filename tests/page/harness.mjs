@@ -53,8 +53,18 @@ export async function navigate(action) {
   await page.waitForFunction((old) => location.href !== old && window.routed === location.href, previous);
 }
 
+/** Waits until a view that is already visible has its findings. They arrive last, and move everything below them. */
+export const findingsLoaded = () => page.getByText('Looking for anything unusual').waitFor({ state: 'hidden' });
+
+/** A click is lost if its target moves while the button is down. */
+export async function click(target) {
+  await target.waitFor();
+  await findingsLoaded();
+  await target.click();
+}
+
 export const open = (hash = '#/') => navigate(() => page.goto(`http://127.0.0.1:${broker.port}/${hash}`));
-export const follow = (target) => navigate(() => target.click());
+export const follow = (target) => navigate(() => click(target));
 export const isLongPoll = (request) => request.url().includes('wait=');
 export const hide = (hidden) => page.evaluate((value) => {
   Object.defineProperty(document, 'hidden', { value, configurable: true });
@@ -72,7 +82,7 @@ export async function allowWrites() {
 /** Opens a form and fills in its fields. Returns the form with its command. */
 export async function fill(title, values = {}) {
   const form = page.locator('.change', { has: page.getByText(title, { exact: true }) });
-  if (await form.getAttribute('open') === null) await form.locator('summary').click();
+  if (await form.getAttribute('open') === null) await click(form.locator('summary'));
   for (const [label, value] of Object.entries(values)) {
     const input = form.getByLabel(new RegExp(`^${label}`));
     await (await input.evaluate((element) => element.tagName) === 'SELECT' ? input.selectOption(value) : input.fill(value));
@@ -83,7 +93,7 @@ export async function fill(title, values = {}) {
 /** Opens a folded section, and returns it. */
 export async function unfold(name) {
   const section = page.getByRole('region', { name });
-  await section.locator('summary').click();
+  await click(section.locator('summary'));
   return section;
 }
 

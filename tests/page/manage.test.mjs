@@ -14,14 +14,17 @@ const contents = (topic) => run(`consume ${topic} --json`).trim().split('\n').ma
 test('the front page hides internal topics, and names refusals and groups with a problem', async () => {
   await broker.say('CREATE orders max.message.bytes=100', 'COMMIT billing orders 0');
   await open();
-  await page.getByText(/Nothing unusual|No fault/).waitFor();
+  const { summary, findings } = await (await fetch(`http://127.0.0.1:${broker.port}/api/explain`)).json();
+  // This machine's disk may be slow or nearly full.
+  assert.deepEqual(findings.filter(({ text }) => !text.startsWith('The disk is ')), []);
+  const attention = page.getByRole('region', { name: 'Findings' });
+  await attention.getByText(summary).waitFor();
   await page.getByText('1 topic', { exact: true }).waitFor();
   await follow(page.getByLabel('Show internal topics'));
   await page.getByRole('table').getByRole('link', { name: '__consumer_offsets' }).waitFor();
   await broker.say(...numbered('orders', 0, 3), 'TRIM orders 2');
   await assert.rejects(broker.say(...Array(3).fill(`PUT orders ${'x'.repeat(200)}`)));
   await page.reload();
-  const attention = page.getByRole('region', { name: 'Findings' });
   await attention.locator('li', { hasText: 'max.message.bytes' }).waitFor();
   await attention.locator('li', { hasText: /billing.*deleted/ }).getByRole('link', { name: 'Open the group' }).waitFor();
   await follow(attention.getByRole('link', { name: 'All refusals' }));

@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { test } from 'node:test';
 
 import {
-  EVIL, allowWrites, broker, column, complaints, decide, fill, follow, forgiveOutage, forgiveRefusals, forgiven, hide,
+  EVIL, allowWrites, broker, click, column, complaints, decide, fill, follow, forgiveOutage, forgiveRefusals, forgiven, hide,
   isLongPoll, navigate, numbered, open, page, registerOrders, reported, submit, unfold,
 } from './harness.mjs';
 import { eventually } from './timing.mjs';
@@ -111,7 +111,7 @@ test('hostile text is text', async () => {
   await open('#/groups');
   await follow(page.getByRole('link', { name: group }));
   await page.getByRole('heading', { name: group }).waitFor();
-  await page.getByText('Delete the group').click();
+  await click(page.getByText('Delete the group'));
   const command = await page.locator('.command code').last().textContent();
   assert.ok(command.endsWith(` '${group}'`), command);
 });
@@ -124,7 +124,7 @@ test('a group has any bytes as its name', async () => {
   await follow(page.getByRole('link', { name: 'b\\xFF\\xFE' }));
   await page.getByRole('heading', { name: 'b\\xFF\\xFE' }).waitFor();
   await page.getByText('Partitions of orders').waitFor();
-  await page.getByText('Delete the group').click();
+  await click(page.getByText('Delete the group'));
   const command = await page.locator('.command code').last().textContent();
   const lines = execFileSync('bash', ['-c', command.replace(/ \| nc 127\.0\.0\.1 \d+$/, '')]);
   // The view of a deleted group would poll it and get a 404.
@@ -344,7 +344,7 @@ test('values take the width of the window until a record is opened', async () =>
 test('a topic tells of each of its groups how late it is', async () => {
   await broker.say('PUT orders x', ...Array.from({ length: 60 }, (_, i) => `COMMIT group-${10 + i} orders 0`));
   await open('#/topic/orders');
-  await page.getByRole('button', { name: 'Show all' }).click();
+  await click(page.getByRole('button', { name: 'Show all' }));
   await page.getByRole('link', { name: 'group-10' }).press('End');
   await page.locator('.row', { hasText: 'group-69' }).getByText(/^[\d.]+ (ms|s|min)$/).waitFor();
 });
@@ -526,12 +526,12 @@ test('tables sort by value, in both directions', async () => {
   await broker.say('CREATE a partitions=10', 'CREATE b partitions=2', 'CREATE c partitions=9', `PUT b/0 ${'x'.repeat(2000)}`, `PUT b/1 ${'x'.repeat(900)}`);
   await open();
   for (const expected of [['2', '9', '10'], ['10', '9', '2']]) {
-    await page.getByRole('button', { name: 'Partitions' }).click();
+    await click(page.getByRole('button', { name: 'Partitions' }));
     assert.deepEqual(await column(7), expected);
   }
   await open('#/topic/b');
   await page.getByText('0 to 1').first().waitFor();
-  await page.getByRole('button', { name: 'Size' }).click();
+  await click(page.getByRole('button', { name: 'Size' }));
   assert.deepEqual(await column(0), ['1', '0']);
 });
 

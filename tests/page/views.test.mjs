@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 
-import { EVIL, allowWrites, broker, column, decide, follow, numbered, open, page, submit, unfold } from './harness.mjs';
+import { EVIL, allowWrites, broker, click, column, decide, findingsLoaded, follow, numbered, open, page, submit, unfold } from './harness.mjs';
 import { eventually } from './timing.mjs';
 
 test('a group shows the lag and the rebalance from before the page was opened', async () => {
@@ -56,6 +56,7 @@ test('a topic with long names fits the window, and links to its group', async ()
   for (const view of ['', '/explain']) {
     await open(`#/topic/${topic}${view}`);
     await page.getByRole('region', { name: 'Lifetime' }).waitFor();
+    await findingsLoaded();
     if (view) await unfold('Readers');
     const overflowing = await page.locator('main p, .box, .fact-table').evaluateAll((all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.textContent));
     assert.deepEqual(overflowing, []);
@@ -127,7 +128,7 @@ test('a topic with many groups shows the largest lags first, and folds the rest 
   await page.getByRole('list', { name: 'Writers' }).getByText('127.0.0.1').waitFor();
   assert.equal(await page.getByRole('table').count(), 0);
   await open('#/topic/orders');
-  await page.getByRole('button', { name: 'Show all 9 groups' }).click();
+  await click(page.getByRole('button', { name: 'Show all 9 groups' }));
   const [group, settings] = [page.getByRole('link', { name: 'job-0', exact: true }), page.getByRole('heading', { name: 'Settings' })];
   assert.ok((await group.boundingBox()).y < (await settings.boundingBox()).y);
 });
