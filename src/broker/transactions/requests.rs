@@ -15,22 +15,26 @@ use crate::record::{ProducerEpoch, TxnOutcome};
 const ANY_PRODUCER: ProducerEpoch = ProducerEpoch { id: -1, epoch: -1 };
 
 impl Transactions {
-    /// After a rollback, any producer may be in a transaction whose first writes are lost. This
-    /// aborts what is undecided, and gives each id a producer id that no client has, so that it
-    /// behaves as if it had expired. A higher epoch would not do: the lost history may have used it.
+    /// After a rollback, any producer may be in a transaction whose first writes are lost.
     pub(in crate::broker) fn fence_all(&mut self, shift: i64, why: &str, now: Now) {
         for id in self.by_id.keys().cloned().collect::<Vec<_>>() {
-            self.abort(&id, why, now);
-            if self.get(&id).is_some_and(|txn| !txn.is_transient) {
-                self.update(&id, now, |txn| {
-                    txn.producer = ProducerEpoch {
-                        id: txn.producer.id.wrapping_add(shift) & i64::MAX,
-                        epoch: 0,
-                    };
-                    (txn.state, txn.started_ms) = (TxnState::Empty, -1);
-                    (txn.previous, txn.has_stale_decision) = (Some(ANY_PRODUCER), false);
-                });
-            }
+            self.fence(&id, shift, why, now);
+        }
+    }
+
+    /// Aborts what is undecided, and gives the id a producer id that no client has, so that it
+    /// behaves as if it had expired. A higher epoch would not do: the lost history may have used it.
+    pub(in crate::broker) fn fence(&mut self, id: &str, shift: i64, why: &str, now: Now) {
+        self.abort(id, why, now);
+        if self.get(id).is_some_and(|txn| !txn.is_transient) {
+            self.update(id, now, |txn| {
+                txn.producer = ProducerEpoch {
+                    id: txn.producer.id.wrapping_add(shift) & i64::MAX,
+                    epoch: 0,
+                };
+                (txn.state, txn.started_ms) = (TxnState::Empty, -1);
+                (txn.previous, txn.has_stale_decision) = (Some(ANY_PRODUCER), false);
+            });
         }
     }
 

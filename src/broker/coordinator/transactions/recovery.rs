@@ -9,6 +9,7 @@ use super::STATE;
 use crate::api::word::unescape;
 use crate::api::{Now, PartitionKey, RequestError};
 use crate::broker::coordinator::Coordinator;
+use crate::broker::registry::is_internal;
 use crate::broker::store::Store;
 
 use crate::broker::transactions::{Transaction, generated_id};
@@ -41,6 +42,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let writing: HashSet<_> = open
             .map(|open| (open.producer.id, open.producer.epoch))
             .collect();
+        let untraceable = self.untraceable_ids(&states);
         let mut by_id: Vec<_> = states.by_id.into_iter().collect();
         by_id.order_by(|(a, _), (b, _)| a.cmp(b));
         for (id, (mut txn, updated_ms, offset)) in by_id {
@@ -88,6 +90,33 @@ impl<F: Fs> Coordinator<'_, F> {
             for open in open.collect::<Vec<_>>() {
                 self.adopt(key, open.producer, &owners, now);
             }
+        }
+        self.fence_after_loss(&untraceable, now);
+    }
+
+    /// The ids that may have a transaction whose state and batches are both damaged. After a repair,
+    /// the next marker of the same producer id would end it.
+    fn untraceable_ids(&self, states: &StoredStates) -> Vec<Rc<str>> {
+        let store = &*self.store;
+        let may_hide = |key: PartitionKey| store.may_hide(key) && !is_internal(store.place(key).0);
+        if !store.partitions.keys().into_iter().any(may_hide) {
+            return Vec::new();
+        }
+        let outdated = states
+            .by_id
+            .iter()
+            .filter(|(_, (.., offset))| Some(*offset) < states.damaged_offset);
+        let mut ids: Vec<_> = outdated.map(|(id, _)| Rc::clone(id)).collect();
+        ids.order_by(Ord::cmp);
+        ids
+    }
+
+    /// Fences the producers whose writes damage or a rollback may have destroyed.
+    fn fence_after_loss(&mut self, untraceable: &[Rc<str>], now: Now) {
+        for id in untraceable {
+            // Producer ids are random, so any shift gives an unused one.
+            self.transactions
+                .fence(id, now.wall_ms, "its state may be damaged", now);
         }
         if let Some(rollback) = self.store.rollback.pending {
             self.rewind_staged_offsets(now);

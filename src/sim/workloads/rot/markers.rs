@@ -272,11 +272,12 @@ fn a_hidden_transaction_gets_its_marker_after_a_full_disk() {
 }
 
 #[test]
-fn a_transaction_whose_state_is_damaged_does_not_take_the_previous_decision() {
+fn a_transaction_whose_state_is_damaged_takes_no_outcome_of_another() {
     // In the first case, the data partition loses only a plain record.
     for (protocol, hidden) in [
         (Protocol::V1, 0),
         (Protocol::V1, BATCH),
+        (Protocol::V1NewEpoch, BATCH),
         (Protocol::V2, BATCH),
     ] {
         play(protocol, Abort, async move |scene| {
@@ -286,7 +287,6 @@ fn a_transaction_whose_state_is_damaged_does_not_take_the_previous_decision() {
                 state.flip(&scene.sim, start + head.length as usize - 8, 1);
             }
             let backup = scene.damage(hidden..hidden + 1).await;
-            scene.end(Abort).await.unwrap();
             assert_eq!(scene.finish(&backup).await, scene.expected());
         });
     }
