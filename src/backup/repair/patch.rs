@@ -23,7 +23,7 @@ use crate::fs::{Fs, OpenMode, ReadAt, free_name};
 use crate::storage::OffsetRow;
 use crate::storage::data_dir::{Cleaned, first_segment};
 use crate::storage::names::{PRODUCERS, segment_file};
-use crate::storage::recovery::txn_audit::has_complete_snapshot;
+use crate::storage::recovery::txn_audit::{has_complete_snapshot, has_incomplete_snapshot};
 
 /// A patch can reveal a loss that the damage has hidden, so the check and the patches are repeated.
 const ROUNDS_MAX: usize = 5;
@@ -117,8 +117,12 @@ fn conclude(
             .extend(outcome.refused.into_iter().map(|(_, text)| text));
     }
     // These logs are whole. The snapshot of an earlier release may hold guessed outcomes.
-    for (name, _) in outcomes.iter().filter(|(_, outcome)| outcome.has_producers) {
-        remove_snapshot(repair, &repair.root.join(name))?;
+    for (name, outcome) in &outcomes {
+        let dir = repair.root.join(name);
+        let is_patched = repair.writes && outcome.restored.is_some();
+        if outcome.has_producers || is_patched && has_incomplete_snapshot(&DiskFs, &dir) {
+            remove_snapshot(repair, &dir)?;
+        }
     }
     if !report.unrepaired.is_empty() {
         let advice = "try another backup, or give these records up by a repair without --from";

@@ -167,12 +167,21 @@ pub(crate) fn has_complete_snapshot<F: Fs>(fs: &F, dir: &Path) -> bool {
     read_snapshot(fs, dir).is_some_and(|(_, transactions)| transactions.skipped.is_none())
 }
 
+/// Whether the producer snapshot comes from a replay that skipped damage.
+#[cfg(feature = "cli")]
+pub(crate) fn has_incomplete_snapshot<F: Fs>(fs: &F, dir: &Path) -> bool {
+    parse_snapshot(fs, dir).is_some_and(|(_, transactions)| transactions.skipped.is_some())
+}
+
 /// The offset and the transactions of the producer snapshot, if it has any.
 fn read_snapshot<F: Fs>(fs: &F, dir: &Path) -> Option<(i64, Transactions)> {
+    parse_snapshot(fs, dir).filter(|(_, transactions)| transactions.is_used)
+}
+
+fn parse_snapshot<F: Fs>(fs: &F, dir: &Path) -> Option<(i64, Transactions)> {
     let text = read_file(fs, &dir.join(PRODUCERS), SNAPSHOT_BYTES_MAX).ok()?;
     let (end, producers) = Producers::parse(&String::from_utf8_lossy(&text)).ok()?;
-    let transactions = producers.transactions;
-    transactions.is_used.then_some((end, transactions))
+    Some((end, producers.transactions))
 }
 
 /// Finds the marker of a producer that has the same CRC as the damaged bytes, or the same bytes after the CRC. A header holds the timestamp twice, so

@@ -261,3 +261,27 @@ fn a_repeated_abort_marker_does_not_end_the_committed_transaction_before_the_dam
     expect(0, &["repair", str(&dir.data), "--yes"]);
     assert_eq!(read(&dir, 0), "p1pp");
 }
+
+#[test]
+fn startups_repeat_no_marker_once_plain_records_are_repaired() {
+    let dir = Dir::new();
+    let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
+    let mut client = server.client();
+    ok(
+        &mut client,
+        "CREATE orders record.version=3 index.interval.bytes=1",
+    );
+    put(&mut client, "orders", 0..4, "plain");
+    let mut producer = Producer::init(&server);
+    producer.send(b'1');
+    producer.commit();
+    assert!(server.stop().success());
+    let backup = made_by("backup", &dir);
+    fs::remove_file(dir.file("producers")).unwrap();
+    zero(&dir.log(0), BATCH..2 * BATCH);
+    session(&dir, |_| {});
+    repair_from(0, &dir, &backup);
+    let repaired = fs::read(dir.log(0)).unwrap();
+    assert_eq!(read(&dir, 0), "pppp1");
+    assert_eq!(fs::read(dir.log(0)).unwrap(), repaired);
+}
