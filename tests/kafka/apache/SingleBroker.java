@@ -1,6 +1,10 @@
 package minibroker;
 
+import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.lang.reflect.Proxy;
+import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
@@ -31,6 +35,7 @@ public final class SingleBroker implements ClusterInstance {
         "org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=\"%s\" user_%s=\"%s\";",
         JaasUtils.KAFKA_PLAIN_ADMIN, JaasUtils.KAFKA_PLAIN_ADMIN_PASSWORD,
         JaasUtils.KAFKA_PLAIN_USER1, JaasUtils.KAFKA_PLAIN_USER1_PASSWORD);
+    private static final Socket CLOSED_PORT = bindWithoutListening();
 
     private final ClusterConfig config;
     private final BrokerProcess broker;
@@ -48,6 +53,16 @@ public final class SingleBroker implements ClusterInstance {
         settings.putAll(config.serverProperties());
         settings.putAll(config.perServerOverrideProperties().getOrDefault(0, Map.of()));
         broker = new BrokerProcess(protocol, settings);
+    }
+
+    private static Socket bindWithoutListening() {
+        try {
+            var socket = new Socket();
+            socket.bind(new InetSocketAddress("127.0.0.1", 0));
+            return socket;
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
     }
 
     /** Kafka's helpers retry after exceptions and failed assertions, but not after an Error. */
@@ -95,6 +110,19 @@ public final class SingleBroker implements ClusterInstance {
     @Override
     public Map<Integer, KafkaBroker> brokers() {
         return Map.of(0, proxy(KafkaBroker.class, this::callBroker));
+    }
+
+    /**
+     * Completes the settings of each client. Tests of a failing connection name a fixed port, where
+     * another program may listen, so they get a port that this JVM keeps closed.
+     */
+    @Override
+    public Map<String, Object> setClientSaslConfig(Map<String, Object> given) {
+        var settings = new HashMap<>(ClusterInstance.super.setClientSaslConfig(given));
+        if (String.valueOf(settings.get("bootstrap.servers")).startsWith("localhost:")) {
+            settings.put("bootstrap.servers", "127.0.0.1:" + CLOSED_PORT.getLocalPort());
+        }
+        return settings;
     }
 
     /** Most share tests end by reading Kafka's state topic, which would take 30 s to fail. */
