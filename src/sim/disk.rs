@@ -52,6 +52,8 @@ pub(super) struct Disk {
     pub(super) background_polls: Option<u32>,
     /// A file that the broker misses until the faults end.
     pub(super) hidden_file: Option<HiddenFile>,
+    /// A scenario has damaged a state log, which may keep it offline.
+    pub(super) has_damaged_state: bool,
     pub(super) has_failed: bool,
     /// This process has met a fault other than a full disk, which may need a restart.
     pub(super) is_broken: bool,

@@ -107,7 +107,8 @@ impl Machine {
         sim.suspended_since.set(None);
         sim.up.set(true);
         let files = sim.disk.borrow().files.clone();
-        let misses_file = sim.disk.borrow().hidden_file.is_some();
+        let misses_file =
+            sim.disk.borrow().hidden_file.is_some() || sim.disk.borrow().has_damaged_state;
         let had_failed = std::mem::replace(&mut sim.disk.borrow_mut().has_failed, misses_file);
         sim.disk.borrow_mut().had_failed |= had_failed;
         sim.disk.borrow_mut().is_broken = misses_file;

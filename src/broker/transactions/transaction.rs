@@ -124,12 +124,6 @@ impl Transaction {
         }
     }
 
-    /// Drops a decision that may be outdated. The producer or the timeout decides instead.
-    pub(in crate::broker) fn reopen(&mut self, wall_ms: i64) {
-        (self.decision, self.has_stale_decision) = (None, false);
-        self.begin(wall_ms);
-    }
-
     /// Decides the open transaction, if there is one.
     pub(in crate::broker) fn decide(&mut self, outcome: TxnOutcome) {
         if self.is_ongoing() {

@@ -3,11 +3,13 @@
 //! An open transaction is completed if its id has a decision for it, stays open if its epoch is current, and is aborted otherwise.
 
 use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::Path;
 use std::rc::Rc;
 
 use super::STATE;
 use crate::api::word::unescape;
-use crate::api::{Now, PartitionKey, RequestError};
+use crate::api::{Now, PartitionKey, RequestError, quoted};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::registry::is_internal;
 use crate::broker::store::Store;
@@ -23,10 +25,10 @@ type Owners = HashMap<i64, Rc<str>>;
 
 /// What a replay of the state log has found.
 pub(in crate::broker) struct StoredStates {
-    /// The last state of each id, with the time and the offset of its record.
-    by_id: HashMap<Rc<str>, (Transaction, i64, i64)>,
-    /// A record before this offset may have lost its successor.
-    damaged_offset: Option<i64>,
+    /// The last state of each id, with the time of its record.
+    by_id: Vec<(Rc<str>, Transaction, i64)>,
+    /// The ids that may be in a transaction whose state damage has destroyed.
+    untraceable: Vec<Rc<str>>,
 }
 
 impl<F: Fs> Coordinator<'_, F> {
@@ -34,24 +36,8 @@ impl<F: Fs> Coordinator<'_, F> {
     pub(in crate::broker) fn restore_transactions(&mut self, states: StoredStates, now: Now) {
         let old = self.transactions.unload();
         let mut owners = Owners::new();
-        let open = self
-            .store
-            .partitions
-            .iter()
-            .flat_map(|found| found.log.open_transactions());
-        let writing: HashSet<_> = open
-            .map(|open| (open.producer.id, open.producer.epoch))
-            .collect();
-        let untraceable = self.untraceable_ids(&states);
-        let mut by_id: Vec<_> = states.by_id.into_iter().collect();
-        by_id.order_by(|(a, _), (b, _)| a.cmp(b));
-        for (id, (mut txn, updated_ms, offset)) in by_id {
-            let is_writing = writing.contains(&(txn.producer.id, txn.producer.epoch));
-            let is_unreliable =
-                Some(offset) < states.damaged_offset && self.store.may_end_next(&txn, is_writing);
-            if is_unreliable {
-                txn.reopen(now.wall_ms);
-            }
+        let writing = self.store.writing_producers();
+        for (id, mut txn, updated_ms) in states.by_id {
             self.store.expect_markers(&txn);
             txn.keep_connection(old.get(&id));
             owners.insert(txn.producer.id, Rc::clone(&id));
@@ -64,14 +50,11 @@ impl<F: Fs> Coordinator<'_, F> {
             };
             let elapsed_ms = self.store.context.idle_ms(since_ms);
             self.transactions.insert(&id, txn, elapsed_ms, now);
-            if is_unreliable {
-                // After a repair, the stored decision would apply to the batches that follow now.
-                self.transactions.update(&id, now, |_| {});
-            }
             let Some(decision) = decision else { continue };
             owners.insert(decision.producer.id, Rc::clone(&id));
             // A transaction begins only after the previous one is complete. Were that one left pending, `adopt` would abort the new batches as orphans.
-            let has_successor = current != decision.producer && is_writing;
+            let has_successor =
+                current != decision.producer && writing.contains(&(current.id, current.epoch));
             if !has_successor && (has_offsets || lacks_markers) {
                 // The decision is stored again first: this start may have failed to sync it.
                 self.transactions.update(&id, now, |_| {});
@@ -91,29 +74,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 self.adopt(key, open.producer, &owners, now);
             }
         }
-        self.fence_after_loss(&untraceable, now);
-    }
-
-    /// The ids that may have a transaction whose state and batches are both damaged. After a repair,
-    /// the next marker of the same producer id would end it.
-    fn untraceable_ids(&self, states: &StoredStates) -> Vec<Rc<str>> {
-        let store = &*self.store;
-        let may_hide = |key: PartitionKey| store.may_hide(key) && !is_internal(store.place(key).0);
-        if !store.partitions.keys().into_iter().any(may_hide) {
-            return Vec::new();
-        }
-        let outdated = states
-            .by_id
-            .iter()
-            .filter(|(_, (.., offset))| Some(*offset) < states.damaged_offset);
-        let mut ids: Vec<_> = outdated.map(|(id, _)| Rc::clone(id)).collect();
-        ids.order_by(Ord::cmp);
-        ids
-    }
-
-    /// Fences the producers whose writes damage or a rollback may have destroyed.
-    fn fence_after_loss(&mut self, untraceable: &[Rc<str>], now: Now) {
-        for id in untraceable {
+        for id in &states.untraceable {
             // Producer ids are random, so any shift gives an unused one.
             self.transactions
                 .fence(id, now.wall_ms, "its state may be damaged", now);
@@ -168,10 +129,25 @@ impl<F: Fs> Coordinator<'_, F> {
                 ),
             }
         })?;
-        Ok(StoredStates {
-            by_id: states,
-            damaged_offset,
-        })
+        let mut states: Vec<_> = states.into_iter().collect();
+        states.order_by(|(a, _), (b, _)| a.cmp(b));
+        let store = &*self.store;
+        let writing = store.writing_producers();
+        let may_hide = |key: PartitionKey| store.may_hide(key) && !is_internal(store.place(key).0);
+        let has_damaged_topic = store.partitions.keys().into_iter().any(may_hide);
+        let (mut by_id, mut untraceable) = (Vec::new(), Vec::new());
+        for (id, (mut txn, updated_ms, offset)) in states {
+            // The damage may have destroyed the beginning of this id's next transaction.
+            if Some(offset) < damaged_offset && !txn.is_transient {
+                store.check_outdated_commit(&id, &mut txn, &writing)?;
+                let is_writing = writing.contains(&(txn.producer.id, txn.producer.epoch));
+                if has_damaged_topic || txn.has_stale_decision && is_writing {
+                    untraceable.push(Rc::clone(&id));
+                }
+            }
+            by_id.push((id, txn, updated_ms));
+        }
+        Ok(StoredStates { by_id, untraceable })
     }
 
     /// After a power cut under `--fsync never`, a log may know a later epoch than the state does, and would refuse the id's next producers.
@@ -233,19 +209,47 @@ impl<F: Fs> Store<F> {
             .is_some_and(crate::storage::Log::may_hide_transactions)
     }
 
-    /// Whether the markers of a decision could end the producer's next transaction, if damage has
-    /// destroyed the record of its beginning. `is_writing`: the current epoch has open batches.
-    fn may_end_next(&self, txn: &Transaction, is_writing: bool) -> bool {
-        if txn.decision.is_none() || txn.is_transient {
-            return false;
-        }
+    /// The producer ids and epochs that have open transactions in the logs.
+    fn writing_producers(&self) -> HashSet<(i64, i16)> {
+        let open = self
+            .partitions
+            .iter()
+            .flat_map(|found| found.log.open_transactions());
+        open.map(|open| (open.producer.id, open.producer.epoch))
+            .collect()
+    }
+
+    /// Keeps the markers of a stored commit from ending the producer's next transaction.
+    ///
+    /// # Errors
+    /// Open batches may belong to either transaction.
+    fn check_outdated_commit(
+        &self,
+        id: &str,
+        txn: &mut Transaction,
+        writing: &HashSet<(i64, i16)>,
+    ) -> Result<(), Error> {
+        let Some(commit) = txn.decision.filter(|it| it.outcome == TxnOutcome::Commit) else {
+            return Ok(());
+        };
         let is_damaged = |(topic, number): &(Rc<str>, u32)| {
             self.partition_key(topic, *number)
                 .is_some_and(|key| self.may_hide(key))
         };
         // An intact partition without its marker shows that no other transaction has begun.
-        let may_be_hidden = !txn.partitions.is_empty() && txn.partitions.iter().all(is_damaged);
-        may_be_hidden || txn.has_stale_decision && is_writing
+        let may_be_hidden = txn.partitions.iter().all(is_damaged);
+        let is_open = writing.contains(&(commit.producer.id, commit.producer.epoch));
+        if is_open && (txn.has_stale_decision || may_be_hidden) {
+            let reason = io::Error::other(format!(
+                "damage hides whether the open transaction of {} was committed; stop the broker and run `mini-broker repair` with --from BACKUP, or without it to commit that transaction",
+                quoted(id.as_bytes())
+            ));
+            return Err(Error::io("replay", Path::new(STATE.topic))(reason));
+        }
+        if may_be_hidden {
+            txn.partitions.clear();
+        }
+        Ok(())
     }
 
     /// Makes a stored transaction end with a marker in each of its damaged partitions.

@@ -271,23 +271,42 @@ fn a_hidden_transaction_gets_its_marker_after_a_full_disk() {
     });
 }
 
+/// Damages the records with which the second transaction began. Returns the intact state log.
+fn damage_state(sim: &Sim) -> Original {
+    let state = Original::all(sim, "__transaction_state", ".log").remove(0);
+    // Each of the last two records adds a partition.
+    for (start, head) in state.entries().into_iter().rev().take(2) {
+        state.flip(sim, start + head.length as usize - 8, 1);
+    }
+    state
+}
+
 #[test]
 fn a_transaction_whose_state_is_damaged_takes_no_outcome_of_another() {
-    // In the first case, the data partition loses only a plain record.
-    for (protocol, hidden) in [
-        (Protocol::V1, 0),
-        (Protocol::V1, BATCH),
-        (Protocol::V1NewEpoch, BATCH),
-        (Protocol::V2, BATCH),
-    ] {
-        play(protocol, Abort, async move |scene| {
-            let state = Original::all(&scene.sim, "__transaction_state", ".log").remove(0);
-            // Each of the last two records adds a partition.
-            for (start, head) in state.entries().into_iter().rev().take(2) {
-                state.flip(&scene.sim, start + head.length as usize - 8, 1);
-            }
-            let backup = scene.damage(hidden..hidden + 1).await;
+    for protocol in [Protocol::V1NewEpoch, Protocol::V2] {
+        play(protocol, Abort, async |scene| {
+            damage_state(&scene.sim);
+            let backup = scene.damage(BATCH..BATCH + 1).await;
             assert_eq!(scene.finish(&backup).await, scene.expected());
+        });
+    }
+}
+
+#[test]
+fn a_decision_that_damage_may_have_outdated_commits_nothing() {
+    for (outcome, expected) in [(Abort, "1"), (Commit, "")] {
+        play(Protocol::V1, outcome, async move |scene| {
+            let state = damage_state(&scene.sim);
+            scene.sim.disk.borrow_mut().has_damaged_state = outcome == Abort;
+            scene.kill();
+            scene.reconnect().await;
+            scene.sim.sleep(3000).await;
+            assert_eq!(scene.values(0).await, expected);
+            scene.sim.disk.borrow_mut().has_damaged_state = false;
+            scene.repair(&state).await;
+            // After a stored abort, the producer was fenced. After a commit, it only had to wait.
+            assert_eq!(scene.end(outcome).await.is_ok(), outcome == Abort);
+            assert_eq!(scene.values(0).await, expected);
         });
     }
 }
