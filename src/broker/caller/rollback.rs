@@ -142,13 +142,13 @@ impl<F: Fs> Caller<'_, F> {
         let store = &mut self.own_state().store;
         store.note_positioned(client);
         let (key, _) = store.find_partition(target).ok()?;
-        store.note_reset_lookup(client, key)
+        store.reset_offset(client, key)
     }
 
     /// Notes where a connection begins to fetch.
     pub(super) fn note_first_fetch<'p>(
         &mut self,
-        parts: impl Iterator<Item = &'p FetchPart>,
+        mut parts: impl Iterator<Item = &'p FetchPart>,
         client_id: &str,
     ) {
         if !self.follows_rollback() {
@@ -156,11 +156,7 @@ impl<F: Fs> Caller<'_, F> {
         }
         let client = self.client_key();
         let store = &mut self.own_state().store;
-        let mut is_ahead = false;
-        for part in parts {
-            is_ahead |= store.is_fetch_ahead(client, part);
-            store.complete_reset(client, part);
-        }
+        let is_ahead = parts.any(|part| store.is_fetch_ahead(client, part));
         store.note_positioned(client);
         if is_ahead {
             self.note_ahead(ClientRole::Consumer, client_id);

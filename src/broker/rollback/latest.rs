@@ -5,12 +5,13 @@
 //! of records to groups that really are new, so the operator is told instead.
 
 use super::{ENTRIES_MAX, hash};
-use crate::api::{FetchPart, Now, PartitionKey, quoted};
+use crate::api::{Now, PartitionKey, quoted};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::rollback::ClientRole;
 
-/// The time that a member has to look up its first offset.
+/// The time that a member has to look up its first offset. No request ends it early, because
+/// consumers of several groups can look like one client.
 const RESET_MS: i64 = 30_000;
 
 impl<F: Fs> Store<F> {
@@ -69,50 +70,18 @@ impl<F: Fs> Store<F> {
             .take(ENTRIES_MAX.saturating_sub(latest.resets.len()))
         {
             let reset = latest.resets.entry(hash((client, place))).or_default();
-            reset.members += 1;
             reset.time_ms = now.wall_ms;
             self.rollback.is_dirty = true;
         }
     }
 
     /// What `latest` means for a client during its reset.
-    fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
+    pub(in crate::broker) fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
         let reset = self
             .recent_rollback()?
             .resets
             .get(&hash((client, self.place(key))))?;
         self.rollback_end(key)
             .filter(|_| self.context.idle_ms(reset.time_ms) < RESET_MS)
-    }
-
-    /// Notes that a client has looked up an offset. Returns what `latest` means for it.
-    pub(in crate::broker) fn note_reset_lookup(
-        &mut self,
-        client: u64,
-        key: PartitionKey,
-    ) -> Option<i64> {
-        let id = hash((client, self.place(key)));
-        let reset = self.rollback.file.latest.as_mut()?.resets.get_mut(&id)?;
-        reset.lookups = reset.members.min(reset.lookups + 1);
-        self.reset_offset(client, key)
-    }
-
-    /// Ends the reset of a member that begins to fetch without skipping a new record. A fetch that
-    /// follows no lookup comes from another consumer with the same client id.
-    pub(in crate::broker) fn complete_reset(&mut self, client: u64, part: &FetchPart) {
-        if let Some(key) = self.partition_key(&part.topic, part.partition)
-            && self.reset_offset(client, key) >= Some(part.offset)
-            && let id = hash((client, self.place(key)))
-            && let Some(latest) = &mut self.rollback.file.latest
-            && let Some(reset) = latest.resets.get_mut(&id)
-            && reset.lookups > 0
-        {
-            reset.lookups -= 1;
-            reset.members = reset.members.saturating_sub(1);
-            if reset.members == 0 {
-                latest.resets.remove(&id);
-            }
-            self.rollback.is_dirty = true;
-        }
     }
 }

@@ -469,7 +469,7 @@ fn a_group_that_lost_all_commits_resets_to_the_restored_end() {
         let namesake = &mut connect_as(&sim, "app").await;
         namesake.fetch(TOPIC, 0, 0, 0).await.unwrap();
         assert_eq!([latest_offset(app).await, latest_offset(app).await], [2, 2]);
-        app.fetch(TOPIC, 0, 2, 0).await.unwrap();
+        sim.sleep(32_000).await;
         assert_eq!(latest_offset(app).await, 6);
     });
 }

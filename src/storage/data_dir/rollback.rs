@@ -69,14 +69,9 @@ pub(crate) struct EvictedMember {
     pub(crate) connection: Option<u64>,
 }
 
-/// Members that found no committed offset, and have not fetched yet. Members of several groups can
-/// look like one client.
+/// A member that has found no committed offset.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Reset {
-    pub(crate) members: u64,
-    /// Those of them that have looked up an offset.
-    #[serde(skip)]
-    pub(crate) lookups: u64,
     pub(crate) time_ms: i64,
 }
 
