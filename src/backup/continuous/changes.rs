@@ -62,7 +62,7 @@ pub(super) struct Tracker {
     first_journal: [Option<Version>; 2],
     /// A topic or partition that the broker named as offline, and the leader epoch of that time.
     offline: Option<(String, i32)>,
-    gaps: Gaps,
+    pub(super) gaps: Gaps,
     /// Names a damaged or offline part of the latest cut.
     pub(super) damage: Option<String>,
 }

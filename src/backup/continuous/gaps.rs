@@ -25,6 +25,8 @@ pub(super) struct Gaps {
     vanished: Vec<String>,
     /// Whether [`REMOVED_SEGMENTS`] could not be updated.
     is_unrecorded: bool,
+    /// Whether the latest update extended that list, after its cut was taken.
+    pub(super) has_new_removals: bool,
     has_checked_all: bool,
 }
 
@@ -93,17 +95,15 @@ impl Gaps {
     /// pruning would delete the last copies of these records.
     fn update_vanished(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
         let file = root.join(REMOVED_SEGMENTS);
-        let recorded = fs::read_to_string(&file).unwrap_or_default();
+        let content = fs::read(&file).unwrap_or_default();
+        let recorded = String::from_utf8_lossy(&content);
         if !self.is_unrecorded {
             self.vanished = recorded.lines().map(str::to_owned).collect();
         }
+        let known = self.vanished.len();
         self.add_vanished(manifest, point);
-        // A segment is missed until it is back, or all earlier ones are deleted.
-        self.vanished.retain(|path| {
-            let mut files = manifest.below(top_directory(path).unwrap_or_default());
-            !manifest.entries.contains_key(path)
-                && files.any(|(other, _)| other < path && log_base(other).is_some())
-        });
+        self.has_new_removals = self.vanished.len() > known;
+        self.vanished.retain(|line| is_missed(line, manifest));
         let text = self.vanished.join("\n");
         let result = if text == recorded.trim_end() {
             Ok(())
@@ -143,13 +143,10 @@ impl Gaps {
                 let (before, after) = kept.split_at(kept.partition_point(|&other| other < path));
                 if let (Some(&previous), Some(&next)) = (before.last(), after.first())
                     && !changed.contains(previous)
-                    && manifest
-                        .entries
-                        .get(previous)
-                        .and_then(|entry| Some(entry.log?.next_offset))
-                        < log_base(next)
+                    && let Some(log) = manifest.entries.get(previous).and_then(|entry| entry.log)
+                    && Some(log.next_offset) < log_base(next)
                 {
-                    self.vanished.push(path.clone());
+                    self.vanished.push(format!("{path} {}", log.topic));
                 }
             }
         }
@@ -159,11 +156,25 @@ impl Gaps {
         if let Some((dir, offset)) = self.missing.iter().min() {
             return Some(format!("{dir} lacks records from offset {offset}"));
         }
-        let path = self.vanished.first()?;
+        let path = self.vanished.first()?.split(' ').next()?;
         Some(format!(
             "{path} was removed, but not by the broker (an earlier copy has its records; to accept the loss, delete `{REMOVED_SEGMENTS}` in the data directory)"
         ))
     }
+}
+
+/// A listed segment is missed until it is back, or its topic has no earlier one. A damaged line
+/// stays, because it stands for an unknown segment.
+fn is_missed(line: &str, manifest: &Manifest) -> bool {
+    let (path, topic) = line.split_once(' ').unwrap_or_default();
+    let Some(topic) = topic.parse::<u64>().ok().filter(|_| path.is_ascii()) else {
+        return !line.trim().is_empty();
+    };
+    let mut files = manifest.below(top_directory(path).unwrap_or_default());
+    !manifest.entries.contains_key(path)
+        && files.any(|(other, entry)| {
+            other.as_str() < path && entry.log.is_some_and(|log| log.topic == topic)
+        })
 }
 
 fn log_path(dir: &str, base: i64) -> String {

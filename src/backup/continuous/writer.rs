@@ -319,6 +319,11 @@ impl Writer {
         copy.is_behind_tracker = copy.next.number > 0;
         let was_intact = self.tracker.damage.is_none();
         let mut point = self.tracker.accept(changes, true)?;
+        // Only the next cut has the list of removed segments, which a restore needs.
+        if self.tracker.gaps.has_new_removals {
+            copy.is_behind_tracker = true;
+            return Ok(());
+        }
         // Damage begins a new copy, so that this one ends with a point for `repair --from`.
         if copy.is_behind_tracker && was_intact && self.tracker.damage.is_some() {
             return Ok(());

@@ -17,7 +17,8 @@ use crate::storage::Error;
 pub(crate) const BACKUP_MARK: &str = "backup-copy";
 /// The progress of backups to object stores.
 pub(crate) const BACKUP_STATE: &str = "backup-state";
-/// The segments of compacted partitions that a backup saw vanish, one path on each line.
+/// The segments of compacted partitions that a backup saw vanish. Each line has a path and the
+/// checksum of the topic id.
 pub(crate) const REMOVED_SEGMENTS: &str = "removed-segments";
 /// Holds [`Restored`].
 pub(crate) const RESTORED: &str = "restored";

@@ -258,6 +258,8 @@ fn a_removed_middle_segment_is_reported_across_restarts_and_restores_until_it_is
         site.store.pass_days(2);
         let warning = upkeep(&mut site.back_up(), Keep::Days(1));
         assert!(warning.contains("2.log was removed"), "{warning}");
+        let restored = site.restore(None, None).unwrap();
+        assert!(restored.data.join("removed-segments").exists());
     }
     assert_eq!(site.copy_numbers(), [1, 2, 3, 4]);
     let mut restored = site.restore(None, None).unwrap();
@@ -268,6 +270,38 @@ fn a_removed_middle_segment_is_reported_across_restarts_and_restores_until_it_is
     fs::remove_file(restored.data.join("removed-segments")).unwrap();
     writer.round(NOW).unwrap();
     assert_eq!(writer.problem(), None);
+}
+
+#[test]
+fn a_removed_middle_segment_is_forgotten_when_its_topic_is_recreated() {
+    let mut site = compacted();
+    fs::remove_file(site.data.join(MIDDLE_SEGMENT)).unwrap();
+    assert!(site.back_up().problem().is_some());
+    site.start();
+    site.ask("DELETE state");
+    site.ask("CREATE state cleanup.policy=compact");
+    site.put_keyed("state", "a", "new", 100);
+    site.stop();
+    let mut writer = site.writer().unwrap();
+    writer.is_continuous = false;
+    writer.round(NOW).unwrap();
+    assert_eq!(writer.problem(), None);
+}
+
+#[test]
+fn a_removed_middle_segment_is_reported_despite_rot_in_the_list() {
+    let site = compacted();
+    fs::remove_file(site.data.join(MIDDLE_SEGMENT)).unwrap();
+    site.back_up();
+    let list = site.data.join("removed-segments");
+    let intact = fs::read(&list).unwrap();
+    for position in [0, intact.len() - 1] {
+        let mut content = intact.clone();
+        content[position] ^= 0x80;
+        fs::write(&list, content).unwrap();
+        let warning = site.back_up().problem().unwrap();
+        assert!(warning.contains("2.log was removed"), "{warning}");
+    }
 }
 
 #[test]
