@@ -22,6 +22,9 @@ use crate::fs::disk::{DiskFile, DiskFs};
 use crate::storage::data_dir::{LeaderEpochs, cleaned_end};
 use crate::storage::recovery::copy::{Checked, check_records};
 
+/// The size of the leader epoch in a batch.
+const EPOCH_BYTES: usize = 4;
+
 /// A file to read, and what the store has under its path.
 pub(super) struct Changed {
     pub(super) path: String,
@@ -308,10 +311,12 @@ impl Scanner {
             reader: Reader::new(store),
             extents: differing.collect(),
         };
+        // A batch can only get another epoch if its offsets are assigned again.
+        let width = if is_whole { EPOCH_BYTES } else { 1 };
         // No checksum covers the epoch and offset of a batch, or a record of version 1.
         let is_suspect = local.is_damaged
             || local.position < end
-            || is_same_file && !log.is_damaged && patches.differ_in_one_byte(file)?;
+            || is_same_file && !log.is_damaged && patches.look_like_rot(file, width)?;
         if patches.extents.is_empty() || !is_suspect {
             return Ok(None);
         }
@@ -377,14 +382,18 @@ impl Patches<'_> {
         })
     }
 
-    /// Whether that holds for each extent. Other records would differ in more.
-    fn differ_in_one_byte(&self, file: &Captured) -> io::Result<bool> {
+    /// Whether each extent differs only within `width` adjacent bytes. Other records would differ
+    /// in more.
+    fn look_like_rot(&self, file: &Captured, width: usize) -> io::Result<bool> {
         for one in &self.extents {
             let mut local = Vec::new();
             file.read(one.position, one.extent.bytes, &mut local)?;
             let mut stored = local.clone();
             self.apply(&mut stored, one.position)?;
-            if local.iter().zip(&stored).filter(|(a, b)| a != b).count() != 1 {
+            let pairs = || local.iter().zip(&stored);
+            let first = pairs().position(|(a, b)| a != b);
+            let span = first.zip(pairs().rposition(|(a, b)| a != b));
+            if span.is_none_or(|(first, last)| last - first >= width) {
                 return Ok(false);
             }
         }

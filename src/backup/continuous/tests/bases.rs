@@ -75,6 +75,22 @@ fn rot_never_replaces_stored_records() {
 }
 
 #[test]
+fn a_rotten_epoch_of_the_last_stored_batch_stays_out_of_the_backup() {
+    let mut site = Site::new();
+    site.ask("CREATE old record.version=3");
+    site.put("old", 5000);
+    site.back_up();
+    site.put("old", 100);
+    site.stop();
+    let logs = site.logs();
+    for position in [14, 15] {
+        flip(&site.first_log("old"), position, true);
+    }
+    site.back_up();
+    assert_eq!(site.restore(None, None).unwrap().logs(), logs);
+}
+
+#[test]
 fn a_log_that_lost_its_end_keeps_its_stored_start_despite_rot() {
     let mut site = Site::new();
     site.put("orders", 60_000);
