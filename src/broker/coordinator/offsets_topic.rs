@@ -229,6 +229,11 @@ impl<F: Fs> Coordinator<'_, F> {
                 .append_state(OFFSETS, &metadata::key(&[configs::TAG, group]), value, now)?;
         self.store.sync_state(OFFSETS, end, now)?;
         log::info!("group={} has configs={json}", quoted(group.as_bytes()));
+        for &(name, _) in changes {
+            if name.ends_with(".assignment.interval.ms") && overrides.contains_key(name) {
+                log::warn!("the group config {name} has no effect: assignments are never delayed");
+            }
+        }
         self.groups.configs.set(group, overrides);
         self.groups.shares.wake_group(group);
         Ok(())
