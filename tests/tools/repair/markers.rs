@@ -285,3 +285,35 @@ fn startups_repeat_no_marker_once_plain_records_are_repaired() {
     assert_eq!(read(&dir, 0), "pppp1");
     assert_eq!(fs::read(dir.log(0)).unwrap(), repaired);
 }
+
+#[test]
+fn an_open_transaction_whose_state_is_given_up_does_not_take_the_previous_commit() {
+    for is_last_record in [true, false] {
+        let dir = Dir::new();
+        let state = dir
+            .data
+            .join(format!("__transaction_state-0/{:020}.log", 0));
+        let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
+        let mut client = server.client();
+        ok(&mut client, "CREATE orders record.version=3");
+        let mut producer = Producer::init(&server);
+        producer.send(b'1');
+        producer.commit();
+        producer.send(b'2');
+        let end = fs::read(&state).unwrap().len();
+        if !is_last_record {
+            call(
+                &mut producer.client,
+                22,
+                0,
+                &[b"\0\x05other", &Producer::TIMEOUT],
+            );
+        }
+        ok(&mut client, "PUT orders plain");
+        assert!(server.stop().success());
+        zero(&state, end - 6..end - 2);
+        Server::start(&dir.data, &["--config=retention.ms=-1"]).kill();
+        expect(0, &["repair", str(&dir.data), "--yes"]);
+        assert_eq!(read(&dir, 0), "1p");
+    }
+}

@@ -19,6 +19,7 @@ use crate::fs::Fs;
 use crate::ordered::{CollectTree, SharedSort};
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::Error;
+use crate::storage::data_dir::cleaned_end;
 
 /// The transactional id of each producer id.
 type Owners = HashMap<i64, Rc<str>>;
@@ -113,7 +114,13 @@ impl<F: Fs> Coordinator<'_, F> {
 
     pub(in crate::broker) fn replay_transactions(&mut self) -> Result<StoredStates, Error> {
         let mut states = HashMap::new();
+        // The offsets since the last gap.
+        let mut gapless = 0..0;
         let damaged_offset = self.store.replay_state(STATE, |store, stored| {
+            if stored.offset != gapless.end {
+                gapless.start = stored.offset;
+            }
+            gapless.end = stored.offset + 1;
             let key = stored.record.key.and_then(unescape);
             let id = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
             match (id, stored.record.value.map(Transaction::decode)) {
@@ -135,15 +142,32 @@ impl<F: Fs> Coordinator<'_, F> {
         let writing = store.writing_producers();
         let may_hide = |key: PartitionKey| store.may_hide(key) && !is_internal(store.place(key).0);
         let has_damaged_topic = store.partitions.keys().into_iter().any(may_hide);
+        let end = store.state_end_offset(STATE);
+        let gap_end = if gapless.end < end {
+            end
+        } else {
+            gapless.start
+        };
         let (mut by_id, mut untraceable) = (Vec::new(), Vec::new());
         for (id, (mut txn, updated_ms, offset)) in states {
+            let is_writing = writing.contains(&(txn.producer.id, txn.producer.epoch));
+            let may_have_next = txn.has_stale_decision && is_writing && !txn.is_transient;
             // The damage may have destroyed the beginning of this id's next transaction.
             if Some(offset) < damaged_offset && !txn.is_transient {
                 store.check_outdated_commit(&id, &mut txn, &writing)?;
-                let is_writing = writing.contains(&(txn.producer.id, txn.producer.epoch));
-                if has_damaged_topic || txn.has_stale_decision && is_writing {
+                if has_damaged_topic || may_have_next {
                     untraceable.push(Rc::clone(&id));
                 }
+            } else if may_have_next && offset < gap_end && store.is_repaired_gap(gap_end)? {
+                log::warn!(
+                    "aborting the open transaction of {}, because a repair may have given up its state; if it was committed, produce its records again",
+                    quoted(id.as_bytes())
+                );
+                if let Some(decision) = &mut txn.decision {
+                    decision.outcome = TxnOutcome::Abort;
+                }
+                txn.offsets.clear();
+                untraceable.push(Rc::clone(&id));
             }
             by_id.push((id, txn, updated_ms));
         }
@@ -219,6 +243,19 @@ impl<F: Fs> Store<F> {
             .collect()
     }
 
+    /// Whether a repair has left the gap before this offset of the state log. An interrupted
+    /// compaction also leaves gaps in the dirty part, so a repair's report must exist too.
+    fn is_repaired_gap(&self, offset: i64) -> Result<bool, Error> {
+        let root = &self.settings.data_dir;
+        if offset <= cleaned_end(&self.fs, &root.join(format!("{}-0", STATE.topic))) {
+            return Ok(false);
+        }
+        let files = self.fs.read_dir(root).map_err(Error::io("list", root))?;
+        Ok(files
+            .iter()
+            .any(|file| !file.is_dir && file.name.to_string_lossy().starts_with("repair-")))
+    }
+
     /// Keeps the markers of a stored commit from ending the producer's next transaction.
     ///
     /// # Errors
@@ -241,7 +278,7 @@ impl<F: Fs> Store<F> {
         let is_open = writing.contains(&(commit.producer.id, commit.producer.epoch));
         if is_open && (txn.has_stale_decision || may_be_hidden) {
             let reason = io::Error::other(format!(
-                "damage hides whether the open transaction of {} was committed; stop the broker and run `mini-broker repair` with --from BACKUP, or without it to commit that transaction",
+                "damage hides whether the open transaction of {} was committed; stop the broker and run `mini-broker repair` with --from BACKUP, or without it to abort that transaction",
                 quoted(id.as_bytes())
             ));
             return Err(Error::io("replay", Path::new(STATE.topic))(reason));
