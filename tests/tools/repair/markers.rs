@@ -1,9 +1,10 @@
 //! Damage within transactions that no producer snapshot covers.
 
 use std::fs;
+use std::process::Command;
 
 use super::{duplicate, expect, files, made_by, ok, put, repair_from, session, transact, zero};
-use crate::harness::{Client, Server};
+use crate::harness::{BINARY, Client, Server};
 use crate::setup::{Dir, edit, str};
 
 const BATCH: usize = 111;
@@ -286,34 +287,66 @@ fn startups_repeat_no_marker_once_plain_records_are_repaired() {
     assert_eq!(fs::read(dir.log(0)).unwrap(), repaired);
 }
 
+/// A committed transaction, and an open one whose state record is damaged.
+fn with_damaged_state(is_last_record: bool) -> Dir {
+    let dir = Dir::new();
+    let state = dir
+        .data
+        .join(format!("__transaction_state-0/{:020}.log", 0));
+    let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
+    let mut client = server.client();
+    ok(&mut client, "CREATE orders record.version=3");
+    let mut producer = Producer::init(&server);
+    producer.send(b'1');
+    producer.commit();
+    producer.send(b'2');
+    let end = fs::read(&state).unwrap().len();
+    if !is_last_record {
+        call(
+            &mut producer.client,
+            22,
+            0,
+            &[b"\0\x05other", &Producer::TIMEOUT],
+        );
+    }
+    ok(&mut client, "PUT orders plain");
+    assert!(server.stop().success());
+    zero(&state, end - 6..end - 2);
+    Server::start(&dir.data, &["--config=retention.ms=-1"]).kill();
+    dir
+}
+
 #[test]
 fn an_open_transaction_whose_state_is_given_up_does_not_take_the_previous_commit() {
     for is_last_record in [true, false] {
-        let dir = Dir::new();
-        let state = dir
-            .data
-            .join(format!("__transaction_state-0/{:020}.log", 0));
-        let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
-        let mut client = server.client();
-        ok(&mut client, "CREATE orders record.version=3");
-        let mut producer = Producer::init(&server);
-        producer.send(b'1');
-        producer.commit();
-        producer.send(b'2');
-        let end = fs::read(&state).unwrap().len();
-        if !is_last_record {
-            call(
-                &mut producer.client,
-                22,
-                0,
-                &[b"\0\x05other", &Producer::TIMEOUT],
-            );
-        }
-        ok(&mut client, "PUT orders plain");
-        assert!(server.stop().success());
-        zero(&state, end - 6..end - 2);
-        Server::start(&dir.data, &["--config=retention.ms=-1"]).kill();
+        let dir = with_damaged_state(is_last_record);
         expect(0, &["repair", str(&dir.data), "--yes"]);
         assert_eq!(read(&dir, 0), "1p");
+    }
+}
+
+#[test]
+#[ignore = "needs strace; the CI step killed-repair runs it"]
+fn a_killed_repair_does_not_commit_an_open_transaction() {
+    for is_last_record in [true, false] {
+        let damaged = with_damaged_state(is_last_record);
+        for number in 1.. {
+            let dir = duplicate(&damaged);
+            let repair = ["repair", str(&dir.data), "--yes"];
+            let output = Command::new("strace")
+                .arg("--trace=/^rename")
+                .arg(format!("--inject=/^rename:signal=KILL:when={number}"))
+                .arg(BINARY)
+                .args(repair)
+                .output()
+                .unwrap();
+            if let Some(code) = output.status.code() {
+                assert!(code == 0 && number > 1, "{output:?}");
+                break;
+            }
+            assert!(!read(&dir, 0).contains('2'), "killed at rename {number}");
+            expect(0, &repair);
+            assert_eq!(read(&dir, 0), "1p", "killed at rename {number}");
+        }
     }
 }

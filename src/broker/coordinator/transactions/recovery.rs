@@ -19,7 +19,7 @@ use crate::fs::Fs;
 use crate::ordered::{CollectTree, SharedSort};
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::Error;
-use crate::storage::data_dir::cleaned_end;
+use crate::storage::data_dir::{cleaned_end, is_report};
 
 /// The transactional id of each producer id.
 type Owners = HashMap<i64, Rc<str>>;
@@ -253,7 +253,7 @@ impl<F: Fs> Store<F> {
         let files = self.fs.read_dir(root).map_err(Error::io("list", root))?;
         Ok(files
             .iter()
-            .any(|file| !file.is_dir && file.name.to_string_lossy().starts_with("repair-")))
+            .any(|file| !file.is_dir && file.name.to_str().is_some_and(is_report)))
     }
 
     /// Keeps the markers of a stored commit from ending the producer's next transaction.
