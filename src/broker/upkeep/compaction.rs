@@ -191,7 +191,9 @@ impl<F: Fs> Store<F> {
 
     /// `None` unless the partition is due.
     fn candidate(&mut self, key: PartitionKey, now: Now) -> Option<Candidate> {
-        if self.cleaner.quarantined.contains(&key) {
+        // A state log that could not be replayed must keep its gaps, which compaction would hide.
+        if self.cleaner.quarantined.contains(&key) || self.unserved.contains_key(self.place(key).0)
+        {
             return None;
         }
         match self.partitions.get_mut(key)?.log.dirtiness(now.wall_ms) {

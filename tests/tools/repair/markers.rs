@@ -1,6 +1,7 @@
 //! Damage within transactions that no producer snapshot covers.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use super::{duplicate, expect, files, made_by, ok, put, repair_from, session, transact, zero};
@@ -287,6 +288,17 @@ fn startups_repeat_no_marker_once_plain_records_are_repaired() {
     assert_eq!(fs::read(dir.log(0)).unwrap(), repaired);
 }
 
+/// Unlike `session`, it accepts a broker that stops with an offline partition.
+fn start_and_stop(dir: &Dir) {
+    let server = Server::start(&dir.data, &["--config=retention.ms=-1"]);
+    // Enough turns for a round of compaction.
+    let mut client = server.client();
+    for _ in 0..200 {
+        client.ask("PING");
+    }
+    server.stop();
+}
+
 /// A committed transaction, and an open one whose state record is damaged.
 fn with_damaged_state(is_last_record: bool) -> Dir {
     let dir = Dir::new();
@@ -326,6 +338,33 @@ fn an_open_transaction_whose_state_is_given_up_does_not_take_the_previous_commit
 }
 
 #[test]
+fn a_start_without_its_topic_does_not_commit_a_transaction_whose_state_is_lost() {
+    for (name, is_last_record, is_repaired) in [
+        ("topics/orders", false, false),
+        ("topics/orders", true, true),
+        ("orders-0", false, true),
+    ] {
+        let dir = with_damaged_state(is_last_record);
+        let repair = ["repair", str(&dir.data), "--yes"];
+        if is_repaired {
+            expect(0, &repair);
+        }
+        let (path, away) = (dir.data.join(name), dir.data.with_file_name("away"));
+        fs::rename(&path, &away).unwrap();
+        if away.is_dir() {
+            symlink("unmounted", &path).unwrap();
+        }
+        start_and_stop(&dir);
+        if away.is_dir() {
+            fs::remove_file(&path).unwrap();
+        }
+        fs::rename(&away, &path).unwrap();
+        expect(0, &repair);
+        assert_eq!(read(&dir, 0), "1p", "{name}, repaired: {is_repaired}");
+    }
+}
+
+#[test]
 #[ignore = "needs strace; the CI step killed-repair runs it"]
 fn a_killed_repair_does_not_commit_an_open_transaction() {
     for is_last_record in [true, false] {
@@ -344,7 +383,7 @@ fn a_killed_repair_does_not_commit_an_open_transaction() {
                 assert!(code == 0 && number > 1, "{output:?}");
                 break;
             }
-            assert!(!read(&dir, 0).contains('2'), "killed at rename {number}");
+            start_and_stop(&dir);
             expect(0, &repair);
             assert_eq!(read(&dir, 0), "1p", "killed at rename {number}");
         }

@@ -148,12 +148,19 @@ impl<F: Fs> Coordinator<'_, F> {
         } else {
             gapless.start
         };
+        let offline = store.check_all_online().err();
         let (mut by_id, mut untraceable) = (Vec::new(), Vec::new());
         for (id, (mut txn, updated_ms, offset)) in states {
+            let precedes_damage = Some(offset) < damaged_offset;
+            if let Some(offline) = &offline
+                && (precedes_damage || offset < gap_end && store.is_repaired_gap(gap_end)?)
+            {
+                check_offline_commit(offline, &id, &txn)?;
+            }
             let is_writing = writing.contains(&(txn.producer.id, txn.producer.epoch));
             let may_have_next = txn.has_stale_decision && is_writing && !txn.is_transient;
             // The damage may have destroyed the beginning of this id's next transaction.
-            if Some(offset) < damaged_offset && !txn.is_transient {
+            if precedes_damage && !txn.is_transient {
                 store.check_outdated_commit(&id, &mut txn, &writing)?;
                 if has_damaged_topic || may_have_next {
                     untraceable.push(Rc::clone(&id));
@@ -223,6 +230,21 @@ impl<F: Fs> Coordinator<'_, F> {
             txn.partitions.insert(partition);
         });
     }
+}
+
+/// Refuses a commit that may be outdated while a topic is offline. That topic may hold the
+/// producer's next transaction, which would take this outcome once the topic is back.
+fn check_offline_commit(offline: &RequestError, id: &str, txn: &Transaction) -> Result<(), Error> {
+    let outcome = txn.decision.map(|decision| decision.outcome);
+    if outcome != Some(TxnOutcome::Commit) || !txn.has_stale_decision || txn.is_transient {
+        return Ok(());
+    }
+    let reason = io::Error::other(format!(
+        "the last state of {} may be lost, and its transaction may be open in an offline topic: {}",
+        quoted(id.as_bytes()),
+        offline.message
+    ));
+    Err(Error::io("replay", Path::new(STATE.topic))(reason))
 }
 
 impl<F: Fs> Store<F> {
