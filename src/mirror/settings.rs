@@ -9,43 +9,45 @@ use std::ops::Range;
 
 use super::batches::Limits;
 use crate::broker::configs::deleting_names;
+use crate::broker::configs::keys::checked_name;
 use crate::kafka_client::{Cluster, Error, Failures, Refusal, Result, check};
 use crate::ordered::CollectTree;
 
-const POLICY: &str = "cleanup.policy";
-const MAX_BYTES: &str = "max.message.bytes";
-const SEGMENT_BYTES: &str = "segment.bytes";
-const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const MAX_AGE: &str = "message.timestamp.before.max.ms";
-const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
-const RETENTION_MS: &str = "retention.ms";
-const RETENTION_BYTES: &str = "retention.bytes";
-const TOMBSTONE_MS: &str = "delete.retention.ms";
+const POLICY: &str = checked_name("cleanup.policy");
+const MAX_BYTES: &str = checked_name("max.message.bytes");
+const SEGMENT_BYTES: &str = checked_name("segment.bytes");
+const TIMESTAMP_TYPE: &str = checked_name("message.timestamp.type");
+const MAX_AGE: &str = checked_name("message.timestamp.before.max.ms");
+const MAX_AHEAD: &str = checked_name("message.timestamp.after.max.ms");
+const RETENTION_MS: &str = checked_name("retention.ms");
+const RETENTION_BYTES: &str = checked_name("retention.bytes");
+const TOMBSTONE_MS: &str = checked_name("delete.retention.ms");
+const COMPACTION_LAG_MS: &str = checked_name("min.compaction.lag.ms");
 /// Only mini-broker has it. A topic that sets an older format itself refuses Kafka producers.
-const RECORD_VERSION: &str = "record.version";
+const RECORD_VERSION: &str = checked_name("record.version");
 /// They decide which records a topic admits.
 const ADMISSION: [&str; 4] = [MAX_BYTES, TIMESTAMP_TYPE, MAX_AGE, MAX_AHEAD];
 /// Read only if the topic itself sets them. Those for replication and tiered storage describe a cluster, and are not read.
 const OVERRIDES: [&str; 12] = [
     RECORD_VERSION,
-    "compression.type",
-    "compression.gzip.level",
-    "compression.lz4.level",
-    "compression.zstd.level",
-    "file.delete.delay.ms",
-    "flush.messages",
-    "flush.ms",
-    "index.interval.bytes",
-    "preallocate",
-    "segment.index.bytes",
-    "segment.jitter.ms",
+    checked_name("compression.type"),
+    checked_name("compression.gzip.level"),
+    checked_name("compression.lz4.level"),
+    checked_name("compression.zstd.level"),
+    checked_name("file.delete.delay.ms"),
+    checked_name("flush.messages"),
+    checked_name("flush.ms"),
+    checked_name("index.interval.bytes"),
+    checked_name("preallocate"),
+    checked_name("segment.index.bytes"),
+    checked_name("segment.jitter.ms"),
 ];
 /// Read like [`OVERRIDES`]. Apache Kafka lacks them.
 const SCHEMA_VALIDATION: [&str; 4] = [
-    "confluent.key.schema.validation",
-    "confluent.key.subject.name.strategy",
-    "confluent.value.schema.validation",
-    "confluent.value.subject.name.strategy",
+    checked_name("confluent.key.schema.validation"),
+    checked_name("confluent.key.subject.name.strategy"),
+    checked_name("confluent.value.schema.validation"),
+    checked_name("confluent.value.subject.name.strategy"),
 ];
 /// The batch sizes that a copy should admit: what fits in a request of 100 MiB, or less if the target has a policy against that.
 const COPY_BATCH_BYTES: [u64; 2] = [99 << 20, 8 << 20];
@@ -211,7 +213,7 @@ impl Settings {
                 .split(',')
                 .any(|part| !wanted.get(name).contains(part.trim())),
             RETENTION_MS | RETENTION_BYTES => deletes && is_lower(*name),
-            TOMBSTONE_MS | "min.compaction.lag.ms" => self.is_compacted() && is_lower(*name),
+            TOMBSTONE_MS | COMPACTION_LAG_MS => self.is_compacted() && is_lower(*name),
             TIMESTAMP_TYPE => checks_admission && self.replaces_timestamps(),
             MAX_BYTES | MAX_AGE | MAX_AHEAD => checks_admission && is_lower(*name),
             _ => false,

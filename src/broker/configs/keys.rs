@@ -52,6 +52,11 @@ impl GroupKey {
     }
 }
 
+/// The name of a topic setting, for a constant that is sent to another broker.
+pub(crate) const fn checked_name(name: &str) -> &'static str {
+    key(name).name()
+}
+
 const fn key(name: &str) -> Key {
     Key(find(TABLE, name))
 }
