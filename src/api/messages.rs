@@ -6,6 +6,9 @@ pub(crate) const OFFLINE: &str = "the partition is offline until a restart";
 /// Begins the `NOT_ASSIGNED` error of an ACK, after which the CONSUME continues.
 pub(crate) const OF_PARTITION: &str = "partition ";
 
+/// Begins the only `INVALID_CONFIG` error that is safe to log, because it quotes no value.
+pub(crate) const UNKNOWN_SETTING: &str = "unknown setting";
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -15,6 +15,7 @@ mod tests;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use crate::api::messages::UNKNOWN_SETTING;
 use crate::api::{ApiError, ConfigSource, ErrorCode, quoted};
 use crate::format::Layout;
 use crate::storage::data_dir::TopicFile;
@@ -433,11 +434,13 @@ fn find(name: &str, place: Scope) -> Result<&'static Entry, ApiError> {
     };
     let Some(entry) = TABLE.iter().find(is_named) else {
         return Err(refuse(match similar(name, place) {
-            Some(similar) => format!("unknown setting '{shown}'; did you mean '{similar}'?"),
+            Some(similar) => format!("{UNKNOWN_SETTING} '{shown}'; did you mean '{similar}'?"),
             None if place == Scope::Topic => format!(
-                "unknown setting '{shown}'; `mini-broker topics describe` lists the settings"
+                "{UNKNOWN_SETTING} '{shown}'; `mini-broker topics describe` lists the settings"
             ),
-            None => format!("unknown setting '{shown}'; `mini-broker --check` lists the settings"),
+            None => {
+                format!("{UNKNOWN_SETTING} '{shown}'; `mini-broker --check` lists the settings")
+            }
         }));
     };
     match (entry.scope, place) {

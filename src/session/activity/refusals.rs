@@ -1,5 +1,6 @@
 //! Decides which errors are refusals, and explains them.
 
+use crate::api::messages::UNKNOWN_SETTING;
 use crate::api::outcome::{Denial, Exchange, Failure, Summary, Word};
 use crate::api::{ResourceType, counted};
 use crate::auth::{Operation, Resource};
@@ -118,9 +119,7 @@ fn is_normal(request: &Summary, error: &str, is_lookup: bool) -> bool {
 fn safe_message<'f>(protocol: &str, failure: &'f Failure) -> Option<&'f str> {
     let message = &*failure.message;
     let message = match &*failure.error {
-        "INVALID_CONFIG" if message.starts_with("unknown setting") && protocol == "kafka" => {
-            message
-        }
+        "INVALID_CONFIG" if message.starts_with(UNKNOWN_SETTING) && protocol == "kafka" => message,
         // These can quote the value of a setting.
         "INVALID_CONFIG" => return None,
         "INVALID_REQUEST" if protocol == "kafka" => {
