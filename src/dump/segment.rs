@@ -252,22 +252,20 @@ impl Segment {
             return Ok(None);
         };
         let path = segment_file(dir, base, suffix);
-        match fs
-            .open(&path, OpenMode::Read)
-            .and_then(|file| rows::read(&file))
-        {
-            Ok(rows) => Ok(Some(rows)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) if error.kind() == std::io::ErrorKind::IsADirectory => Ok(Some(Rows {
-                rows: Vec::new(),
-                faults: vec![RowFault {
-                    row: 0,
-                    what: "it is a directory; the next startup renames it and rebuilds the index"
-                        .to_owned(),
-                }],
-            })),
-            Err(error) => Err(Error::read(&path)(error)),
-        }
+        let what = match fs.open(&path, OpenMode::Read).map(|file| rows::read(&file)) {
+            Ok(Ok(rows)) => return Ok(Some(rows)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Ok(Err(error)) | Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
+                "it is a directory; the next startup renames it and rebuilds the index".to_owned()
+            }
+            // A rebuilt index cures a bad sector, but not what keeps a file from being opened.
+            Ok(Err(error)) => format!("it cannot be read: {error}"),
+            Err(error) => return Err(Error::read(&path)(error)),
+        };
+        Ok(Some(Rows {
+            rows: Vec::new(),
+            faults: vec![RowFault { row: 0, what }],
+        }))
     }
 
     /// A log in which nothing looks like an entry.

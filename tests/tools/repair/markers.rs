@@ -365,7 +365,7 @@ fn a_start_without_its_topic_does_not_commit_a_transaction_whose_state_is_lost()
 }
 
 #[test]
-#[ignore = "needs strace; the CI step killed-repair runs it"]
+#[ignore = "needs strace; CI runs it"]
 fn a_killed_repair_does_not_commit_an_open_transaction() {
     for is_last_record in [true, false] {
         let damaged = with_damaged_state(is_last_record);

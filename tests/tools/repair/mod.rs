@@ -146,3 +146,32 @@ fn transact(client: &mut Client, topic: &str, keys: Range<u32>, outcome: &str) {
     put(client, topic, keys, outcome);
     ok(client, &format!("TXN {outcome}"));
 }
+
+#[test]
+#[ignore = "needs strace; CI runs it"]
+fn an_unreadable_index_is_rebuilt_and_hides_no_damage_of_its_log() {
+    for suffix in ["index", "timeindex"] {
+        let dir = Dir::new();
+        session(&dir, |client| {
+            ok(
+                client,
+                "CREATE orders index.interval.bytes=1 segment.bytes=400",
+            );
+            put(client, "orders", 0..20, "plain");
+        });
+        let run = |command| {
+            let output = Command::new("strace")
+                .args(["--trace=pread64", "--inject=pread64:error=EIO", "-P"])
+                .arg(dir.log(0).with_extension(suffix))
+                .args([crate::harness::BINARY, command, str(&dir.data)])
+                .output();
+            String::from_utf8(output.unwrap().stdout).unwrap()
+        };
+        let plan = run("repair");
+        assert!(plan.contains("they would be rebuilt"), "{plan}");
+        zero(&dir.log(0), 45..50);
+        let findings = run("verify");
+        assert!(findings.contains("it cannot be read"), "{findings}");
+        assert!(findings.contains("0.log"), "{findings}");
+    }
+}

@@ -329,7 +329,8 @@ fn plan_segment<F: Fs>(
     plan.indexes_are_wrong = is_sealed
         && size > 0
         && !may_lack_rows
-        && SealedFiles::open_checked(fs, &plan.name(dir))?.is_none();
+        // The whole log has just been read, so an error comes from an index.
+        && !matches!(SealedFiles::open_checked(fs, &plan.name(dir)), Ok(Some(_)));
     Ok(plan)
 }
 
