@@ -25,6 +25,7 @@ import org.apache.kafka.common.test.ClusterInstance;
 import org.apache.kafka.common.test.JaasUtils;
 import org.apache.kafka.common.test.api.ClusterConfig;
 import org.apache.kafka.common.test.api.Type;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.metadata.MetadataCache;
 import org.apache.kafka.server.fault.FaultHandlerException;
 import org.apache.kafka.test.TestUtils;
@@ -189,6 +190,8 @@ public final class SingleBroker implements ClusterInstance {
 
     @Override
     public void startBroker(int id) {
+        // Kafka needs seconds to restart, and its tests rely on clients noticing the outage.
+        Utils.sleep(2000);
         start();
     }
 
