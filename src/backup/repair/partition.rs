@@ -82,9 +82,6 @@ impl<'a> Partition<'a> {
 
     pub(super) fn repair(&self, report: &mut Report) -> io::Result<()> {
         let (writes, was) = (self.repair.writes, self.repair.was());
-        if self.has_losses() {
-            report.create()?;
-        }
         let mut needs_plan = false;
         for problem in self.problems {
             match &problem.remedy {

@@ -33,20 +33,6 @@ impl Report {
         self.text.extend([line, "\n"]);
     }
 
-    /// Creates the file durably, before records are given up. Only by this file does startup know
-    /// that a gap in the transaction log is a loss.
-    pub(super) fn create(&self) -> io::Result<()> {
-        if let Some(path) = &self.path
-            && let Some(root) = path.parent()
-        {
-            DiskFs
-                .open(path, OpenMode::CreateOrKeep)
-                .and_then(|_| DiskFs.sync_dir(root))
-                .map_err(at(path))?;
-        }
-        Ok(())
-    }
-
     pub(super) fn store(&mut self) -> io::Result<()> {
         let (_, added) = self.text.split_at(self.stored);
         if let Some(path) = self.path.as_ref().filter(|_| !added.is_empty()) {

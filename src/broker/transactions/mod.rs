@@ -26,7 +26,7 @@ use limits::id_memory;
 use transaction::{Size, Staged};
 
 pub(in crate::broker) use requests::generated_id;
-pub(in crate::broker) use transaction::{Decision, Transaction};
+pub(in crate::broker) use transaction::{Decision, PartitionEnd, Transaction};
 
 /// The pause before the markers of an id are retried.
 const RETRY: Duration = Duration::from_millis(250);
@@ -345,6 +345,7 @@ impl Transactions {
             return;
         }
         txn.partitions.clear();
+        txn.offline_ends = Vec::new();
         txn.groups.clear();
         // Frees the empty tree's root.
         txn.offsets.clear();

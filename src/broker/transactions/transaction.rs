@@ -45,6 +45,13 @@ pub(in crate::broker) struct Decision {
     pub(in crate::broker) marker_epoch: i16,
 }
 
+/// Where a partition ended when a transaction was decided. The default matches no topic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::broker) struct PartitionEnd {
+    pub(in crate::broker) topic_id: [u8; 16],
+    pub(in crate::broker) offset: i64,
+}
+
 /// What an open transaction, or a part of it, counts against the limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Size {
@@ -73,6 +80,8 @@ pub(in crate::broker) struct Transaction {
     pub(in crate::broker) address: Option<std::net::IpAddr>,
     /// The stored record may still be a decision for the current epoch, which a start would apply to new batches.
     pub(in crate::broker) has_stale_decision: bool,
+    /// The stored ends of the decision's partitions that were offline at its replay, in order.
+    pub(in crate::broker) offline_ends: Vec<((Rc<str>, u32), PartitionEnd)>,
     /// When the transaction times out or the idle id expires, by the monotonic clock.
     pub(super) deadline: Duration,
     pub(super) size: Size,

@@ -35,12 +35,24 @@ impl<F: Fs> Store<F> {
         value: Option<&[u8]>,
         now: Now,
     ) -> Result<i64, RequestError> {
+        self.append_state_with_headers(log, key, value, &[], now)
+    }
+
+    /// The same with a block of headers.
+    pub(in crate::broker) fn append_state_with_headers(
+        &mut self,
+        log: StateLog,
+        key: &[u8],
+        value: Option<&[u8]>,
+        headers: &[u8],
+        now: Now,
+    ) -> Result<i64, RequestError> {
         self.check_state_logs()?;
         let payload = Payload::Record {
             timestamp: None,
             key: Some(key),
             value,
-            headers: &[],
+            headers,
         };
         self.ensure_state_partition(log, now)
             .and_then(|to| self.append_internal(to, &payload, now))
@@ -101,7 +113,7 @@ impl<F: Fs> Store<F> {
         self.partition_key(log.topic, 0)
     }
 
-    fn state_log(&self, log: StateLog) -> Option<&Log<F>> {
+    pub(in crate::broker) fn state_log(&self, log: StateLog) -> Option<&Log<F>> {
         self.log(self.state_partition(log)?)
     }
 

@@ -464,7 +464,7 @@ const OURS: &[&str] = &[
 ];
 
 /// Whether a file is what `mini-broker repair` tells of what it did.
-pub(crate) fn is_report(name: &str) -> bool {
+fn is_report(name: &str) -> bool {
     let stamp = name.strip_prefix("repair-");
     let stamp = stamp.and_then(|rest| rest.strip_suffix(".txt"));
     stamp.is_some_and(|stamp| stamp.bytes().all(|byte| byte.is_ascii_digit()))

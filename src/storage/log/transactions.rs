@@ -60,6 +60,11 @@ impl<F: Fs> Log<F> {
         self.producers.transactions.skipped.is_some() || self.health.is_damaged
     }
 
+    /// One past the highest offset that a complete round of compaction has covered.
+    pub(crate) fn cleaned_end(&self) -> i64 {
+        self.cleaned.end()
+    }
+
     /// Requires a marker of this producer even if none of its batches is readable.
     pub(crate) fn expect_marker(&mut self, producer: ProducerEpoch) {
         // The damage may also hide the marker of its previous transaction. Aborting that one as an

@@ -333,6 +333,13 @@ fn an_open_transaction_whose_state_is_given_up_does_not_take_the_previous_commit
     for is_last_record in [true, false] {
         let dir = with_damaged_state(is_last_record);
         expect(0, &["repair", str(&dir.data), "--yes"]);
+        // The report and the damaged bytes are only for the operator.
+        let reports = files(&dir.data, "txt");
+        assert_eq!(reports.len(), 1);
+        for path in [reports, files(&dir.data, "damaged")].concat() {
+            fs::remove_file(path).unwrap();
+        }
+        assert_eq!(read(&made_by("backup", &dir), 0), "1p");
         assert_eq!(read(&dir, 0), "1p");
     }
 }

@@ -174,8 +174,10 @@ impl<F: Fs> Coordinator<'_, F> {
             }
         }
         for (id, value) in &records {
+            let (key, txn) = (escape(id.as_bytes()), self.transactions.get(id));
+            let headers = txn.map_or_else(Vec::new, |txn| self.store.ends_header(txn));
             self.store
-                .append_state(STATE, &escape(id.as_bytes()), Some(value), now)?;
+                .append_state_with_headers(STATE, &key, Some(value), &headers, now)?;
         }
         if records.is_empty() {
             return Ok(());

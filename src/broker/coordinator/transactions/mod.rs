@@ -2,8 +2,10 @@
 //!
 //! Requests that begin transactions and add to them. Their responses wait for the flush: see `Transactions::check_settled`.
 
+mod ends;
 mod flush;
 mod recovery;
+mod replay;
 
 use super::Coordinator;
 use crate::api::{
