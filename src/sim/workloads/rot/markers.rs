@@ -22,7 +22,7 @@ const MARKER: usize = 2;
 const BATCH: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Protocol {
+pub(super) enum Protocol {
     V1,
     /// The producer initializes again before the second transaction.
     V1NewEpoch,
@@ -30,8 +30,8 @@ enum Protocol {
     Text,
 }
 
-struct Scene {
-    sim: Sim,
+pub(super) struct Scene {
+    pub(super) sim: Sim,
     protocol: Protocol,
     producer: Producer,
     client: Connection,
@@ -47,7 +47,7 @@ fn opposite(outcome: TxnOutcome) -> TxnOutcome {
 }
 
 /// Runs a scenario that begins while the second transaction is open.
-fn play<T: 'static>(
+pub(super) fn play<T: 'static>(
     protocol: Protocol,
     outcome: TxnOutcome,
     scenario: impl AsyncFnOnce(&mut Scene) -> T + 'static,
@@ -81,14 +81,14 @@ fn play<T: 'static>(
 }
 
 impl Scene {
-    async fn init(&mut self) {
+    pub(super) async fn init(&mut self) {
         if self.protocol != Protocol::Text {
             self.producer.init(&mut self.client).await.unwrap();
         }
     }
 
     /// Begins a transaction with one record in each of these partitions.
-    async fn write(&mut self, value: &str, partitions: Range<i32>) {
+    pub(super) async fn write(&mut self, value: &str, partitions: Range<i32>) {
         if self.protocol == Protocol::Text {
             self.client.must("TXN BEGIN id=a").await;
         }
@@ -102,7 +102,7 @@ impl Scene {
         }
     }
 
-    async fn end(&mut self, outcome: TxnOutcome) -> Result {
+    pub(super) async fn end(&mut self, outcome: TxnOutcome) -> Result {
         match (self.protocol, outcome) {
             (Protocol::Text, Commit) => self.client.command("TXN COMMIT").await.map(drop),
             (Protocol::Text, Abort) => self.client.command("TXN ABORT").await.map(drop),
@@ -111,7 +111,7 @@ impl Scene {
     }
 
     /// Moves the recovery point past all transactions, so that damage is no torn write.
-    async fn append_plain(&self) {
+    pub(super) async fn append_plain(&self) {
         let mut text = self.sim.connect("plain").await;
         text.must("PUT txn/0 p").await;
         text.must("PUT txn/0 p").await;
@@ -119,7 +119,7 @@ impl Scene {
     }
 
     /// Kills the broker. Its next startup replays the first partition.
-    fn kill(&self) {
+    pub(super) fn kill(&self) {
         self.sim.crash(Crash::Kill);
         let files = &self.sim.disk.borrow().files;
         let snapshot = Path::new("/data/txn-0/producers");
@@ -128,7 +128,7 @@ impl Scene {
         }
     }
 
-    async fn reconnect(&mut self) {
+    pub(super) async fn reconnect(&mut self) {
         self.client = self.sim.connect("producer").await;
     }
 
@@ -154,7 +154,7 @@ impl Scene {
     }
 
     /// The values of a partition's committed transactions.
-    async fn values(&self, number: i32) -> String {
+    pub(super) async fn values(&self, number: i32) -> String {
         let mut reader = self.sim.connect("reader").await;
         let records = read(&mut reader, ("txn", number), 0).await.unwrap();
         let values = records.into_iter().map(|(_, value)| value);
@@ -272,7 +272,7 @@ fn a_hidden_transaction_gets_its_marker_after_a_full_disk() {
 }
 
 /// Damages the records with which the second transaction began. Returns the intact state log.
-fn damage_state(sim: &Sim) -> Original {
+pub(super) fn damage_state(sim: &Sim) -> Original {
     let state = Original::all(sim, "__transaction_state", ".log").remove(0);
     // Each of the last two records adds a partition.
     for (start, head) in state.entries().into_iter().rev().take(2) {

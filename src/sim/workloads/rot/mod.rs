@@ -2,6 +2,7 @@
 //!
 //! Other workloads may never lose a record, so these faults have a random test of their own.
 
+mod lost_state;
 mod markers;
 mod readers;
 mod scenarios;
