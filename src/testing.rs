@@ -110,7 +110,11 @@ impl Builder {
         // A broker stays in the thread that it was made in.
         let thread = thread::spawn(move || {
             if is_memory {
-                serve(MemFs::new(), settings, &listen, stopped, &sender)
+                let memory = MemFs::new();
+                // Unit tests already compile the broker for this type.
+                #[cfg(test)]
+                let memory = crate::fs::fault::FaultFs::new(memory);
+                serve(memory, settings, &listen, stopped, &sender)
             } else {
                 serve(DiskFs, settings, &listen, stopped, &sender)
             }
