@@ -70,9 +70,10 @@ fn tails_that_share_lines_get_them_all() {
 
 /// The number that a line's value begins with.
 fn value_number(line: &str) -> usize {
-    let value = match line.split_once("\"value\":\"") {
+    // Searching a long line for a word is slow without optimization.
+    let value = match line.rsplit_once('\t') {
         Some((_, value)) => value,
-        None => line.rsplit('\t').next().unwrap(),
+        None => line.split_once("\"value\":\"").unwrap().1,
     };
     value.split(' ').next().unwrap().parse().unwrap()
 }
