@@ -42,6 +42,11 @@ pub const TIMEOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/harness/ti
 /// `--max-backlog-bytes` of a loop in a thread.
 pub const BACKLOG_BYTES: u64 = 4 << 20;
 
+/// Separates two checks of a condition. Without it, a wait keeps the test and its broker busy.
+pub fn pause() {
+    std::thread::sleep(Duration::from_millis(20));
+}
+
 /// A reply that takes longer fails the test.
 const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{BINARY, Client, Server};
+use crate::harness::{BINARY, Client, Server, pause};
 
 /// What takes longer fails the test.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -465,7 +465,9 @@ fn a_fetch_that_is_on_its_way_survives_the_end_of_its_topic() {
         value.unwrap().parse::<u64>().unwrap()
     };
     assert_eq!(server.client().ask("DELETE t"), "OK");
-    while log.parent().unwrap().exists() || figure("deleted_files_waiting") > 0 {}
+    while log.parent().unwrap().exists() || figure("deleted_files_waiting") > 0 {
+        pause();
+    }
     let len = head.split(' ').nth(1).unwrap().parse().unwrap();
     let mut got = vec![0; len];
     reader.read_exact(&mut got).unwrap();

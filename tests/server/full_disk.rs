@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::harness::{BINARY, Client, Server};
+use crate::harness::{BINARY, Client, Server, pause};
 
 /// How long space may take to come back.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -137,6 +137,7 @@ fn monitors_see_a_disk_fill_up_and_recover() {
     let deadline = Instant::now() + PATIENCE;
     while !status().0 {
         assert!(Instant::now() < deadline, "{}", status().1);
+        pause();
     }
     assert_eq!(get("/health").status, 200);
     assert_eq!(client.ask("WARNINGS"), "OK 0");
@@ -273,6 +274,7 @@ fn put_patiently(client: &mut Client, topic: &str) {
         }
         assert!(reply.starts_with("ERR DISK_FULL "), "{reply}");
         assert!(begin.elapsed() < PATIENCE, "no space came back");
+        pause();
     }
 }
 

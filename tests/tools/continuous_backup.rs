@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::harness::{BINARY, Server};
+use crate::harness::{BINARY, Server, pause};
 use crate::setup::{Dir, str, tool};
 
 fn wait_for_log(server: &Server, words: &str) {
@@ -63,6 +63,7 @@ fn the_broker_serves_while_its_backup_fails_and_restarts_it() {
         .contains("shop failed")
     {
         assert!(Instant::now() < deadline, "{}", server.log());
+        pause();
     }
     fs::create_dir(&mount.data).unwrap();
     wait_for_log(&server, "stored the copy");

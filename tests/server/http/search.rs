@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::browser::{Answer, refusal};
 use super::registry::{call, run, script, start};
-use crate::harness::{Client, Server};
+use crate::harness::{Client, Server, pause};
 
 const NO_SYNC: &[&str] = &["--fsync", "never"];
 
@@ -219,6 +219,7 @@ fn the_gaps_of_a_compacted_topic_are_crossed() {
     let deadline = Instant::now() + Duration::from_mins(1);
     while found(&server, "max=2", "offset") != [42, 41, 0] {
         assert!(Instant::now() < deadline, "the topic is not compacted");
+        pause();
     }
     assert_eq!(found(&server, "order=oldest&max=1", "offset"), [0, 41, 42]);
     assert_eq!(found(&server, "filter=value = null", "offset"), [41]);

@@ -15,7 +15,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::harness::{BINARY, Server};
+use crate::harness::{BINARY, Server, pause};
 use link::{Held, Link};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -106,6 +106,7 @@ fn wait_until(mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "timed out");
+        pause();
     }
 }
 
@@ -212,6 +213,7 @@ impl Pair {
         let deadline = Instant::now() + TIMEOUT;
         while run(&self.source, "consume t").contains("value-1") {
             assert!(Instant::now() < deadline, "the source does not compact");
+            pause();
         }
     }
 }
