@@ -58,7 +58,8 @@ impl TryFrom<String> for Sha256 {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let byte = |index: usize| u8::from_str_radix(text.get(2 * index..2 * index + 2)?, 16).ok();
         let hash = Self(std::array::from_fn(|index| byte(index).unwrap_or(0)));
-        (hash.to_string() == text)
+        let is_digit = |digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
+        (text.len() == 64 && text.bytes().all(is_digit))
             .then_some(hash)
             .ok_or("invalid hash")
     }
@@ -117,26 +118,69 @@ pub(super) fn if_usable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn list_where(
-    store: &dyn ObjectStore,
-    is_wanted: &dyn Fn(&Object) -> bool,
-) -> io::Result<HashSet<Sha256>> {
-    let objects = store.list(FOLDER)?.objects.into_iter().filter(is_wanted);
-    Ok(objects
-        .filter_map(|object| object.name.try_into().ok())
-        .collect())
-}
-
-/// The blocks that were stored before `time`, in seconds by the store's clock.
-pub(super) fn list_before(store: &dyn ObjectStore, time: i64) -> io::Result<HashSet<Sha256>> {
-    list_where(store, &|object| object.stored_at < time)
-}
-
 pub(super) fn is_readable(object: &Object) -> bool {
     !object.is_empty && !object.is_archived
 }
 
+type Filter<'a> = &'a dyn Fn(&Object) -> bool;
+
+/// Lists the blocks, and passes the wanted ones to `visit`.
+pub(super) fn walk(
+    store: &dyn ObjectStore,
+    is_wanted: Filter<'_>,
+    visit: &mut dyn FnMut(Sha256),
+) -> io::Result<()> {
+    store.walk(FOLDER, None, &mut |object| {
+        if is_wanted(&object)
+            && let Ok(hash) = object.name.try_into()
+        {
+            visit(hash);
+        }
+    })?;
+    Ok(())
+}
+
 /// The readable blocks.
 pub(super) fn list(store: &dyn ObjectStore) -> io::Result<HashSet<Sha256>> {
-    list_where(store, &is_readable)
+    let mut hashes = HashSet::new();
+    walk(store, &is_readable, &mut |hash| hashes.extend([hash]))?;
+    Ok(hashes)
+}
+
+/// A listing that takes 9 bytes for each block. Hashes with the same prefix count as one, so it
+/// must not decide that an upload can be skipped.
+pub(super) struct PrefixSet {
+    /// In order.
+    prefixes: Vec<u64>,
+    is_member: Vec<bool>,
+}
+
+impl PrefixSet {
+    pub(super) fn list(store: &dyn ObjectStore, is_wanted: Filter<'_>) -> io::Result<Self> {
+        let mut prefixes = Vec::new();
+        walk(store, is_wanted, &mut |hash| prefixes.push(hash.prefix()))?;
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        Ok(Self {
+            is_member: vec![true; prefixes.len()],
+            prefixes,
+        })
+    }
+
+    pub(super) fn contains(&self, hash: Sha256) -> bool {
+        let index = self.prefixes.binary_search(&hash.prefix());
+        index.is_ok_and(|index| self.is_member.get(index) == Some(&true))
+    }
+
+    pub(super) fn remove(&mut self, hash: Sha256) {
+        if let Ok(index) = self.prefixes.binary_search(&hash.prefix())
+            && let Some(is_member) = self.is_member.get_mut(index)
+        {
+            *is_member = false;
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        !self.is_member.contains(&true)
+    }
 }

@@ -6,16 +6,20 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::blocks::{self, Sha256, unusable};
+use super::blocks::{self, PrefixSet, Sha256, unusable};
 use super::catalog::{self, Catalog, DatedCopy, Points};
 use super::ledger::Needed;
 use super::parallel::{self, REQUESTS, lock};
 use super::point::{CHECKPOINTS, Checkpoint};
 use crate::backup::objects::ObjectStore;
+use crate::backup::objects::store::Object;
 use crate::backup::{Console, verify};
 use crate::timeout::within;
 
 pub(super) const DAY_SECONDS: i64 = 86_400;
+
+/// The unused blocks that one inspection reports. The next one finds the others.
+pub(super) const GARBAGE_MAX: usize = if cfg!(test) { 200 } else { 1 << 19 };
 
 pub(super) const DAMAGED: &str = "the data directory is damaged; run `mini-broker verify` on it";
 
@@ -92,11 +96,11 @@ impl Inspection {
     }
 
     fn find_lost(&self, has_points: bool) -> io::Result<Option<HashSet<Sha256>>> {
-        let present = blocks::list(&*self.store)?;
+        let present = PrefixSet::list(&*self.store, &blocks::is_readable)?;
         let missing = self
             .needed
             .clone()
-            .find_missing(&*self.store, &mut |hash| present.contains(&hash))?;
+            .find_missing(&*self.store, &mut |hash| present.contains(hash))?;
         Ok((!has_points || !missing.is_empty()).then_some(missing))
     }
 
@@ -144,7 +148,8 @@ impl Inspection {
         self.warn_of_longer_period(keep, kept);
         // A younger block may belong to an upload whose point is still to come.
         let day_before = newest.points.stored_at - DAY_SECONDS;
-        let unused = Mutex::new(blocks::list_before(&*self.store, day_before)?);
+        let is_old = |object: &Object| object.stored_at < day_before;
+        let unused = Mutex::new(PrefixSet::list(&*self.store, &is_old)?);
         self.spare(self.needed.clone(), &unused)?;
         if !expired.is_empty() || !lock(&unused).is_empty() {
             // Each thread may hold the description of a whole directory.
@@ -154,12 +159,20 @@ impl Inspection {
         }
         expired.iter().try_for_each(|listed| self.delete(listed))?;
         self.delete_stray_checkpoints(catalog, day_before)?;
-        Ok(lock(&unused).drain().collect())
+        let (unused, mut garbage) = (lock(&unused), Vec::new());
+        if !unused.is_empty() {
+            blocks::walk(&*self.store, &is_old, &mut |hash| {
+                if garbage.len() < GARBAGE_MAX && unused.contains(hash) {
+                    garbage.push(hash);
+                }
+            })?;
+        }
+        Ok(garbage)
     }
 
-    fn spare(&self, needed: Needed, unused: &Mutex<HashSet<Sha256>>) -> io::Result<()> {
+    fn spare(&self, needed: Needed, unused: &Mutex<PrefixSet>) -> io::Result<()> {
         let unreadable = needed.find_missing(&*self.store, &mut |hash| {
-            lock(unused).remove(&hash);
+            lock(unused).remove(hash);
             true
         })?;
         unreadable.iter().next().map_or(Ok(()), |hash| {

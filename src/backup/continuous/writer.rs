@@ -18,7 +18,7 @@ use super::parallel::REQUESTS;
 use super::point::{self, Header};
 use super::snapshot::{Limit, Snapshot};
 use super::upgrade::OldPoint;
-use super::upkeep::{DAMAGED, DAY_SECONDS, Findings, Inspection, Keep};
+use super::upkeep::{DAMAGED, DAY_SECONDS, Findings, GARBAGE_MAX, Inspection, Keep};
 use super::uploader::Uploader;
 use crate::backup::objects::ObjectStore;
 use crate::backup::{Console, refusal};
@@ -417,7 +417,7 @@ impl Writer {
             self.copy.garbage.clear();
         }
         if let Some(pruned) = findings.pruned {
-            self.copy.is_pruned = pruned.is_ok();
+            self.copy.is_pruned = matches!(&pruned, Ok(garbage) if garbage.len() < GARBAGE_MAX);
             self.prune_error = pruned.map(|garbage| self.copy.garbage = garbage).err();
         }
     }
@@ -432,6 +432,9 @@ impl Writer {
             copy.garbage.clear();
             copy.is_pruned = false;
             self.prune_error = Some(error);
+        }
+        if copy.garbage.is_empty() {
+            copy.garbage.shrink_to_fit();
         }
         !copy.garbage.is_empty()
     }

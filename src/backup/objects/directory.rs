@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::store::{Listing, OBJECT_BYTES_MAX, Object, ObjectStore};
+use super::store::{OBJECT_BYTES_MAX, Object, ObjectStore};
 use crate::backup::activity;
 use crate::backup::files::{at, if_found};
 use crate::backup::space::Reserve;
@@ -49,33 +49,6 @@ impl Directory {
         fs::rename(temporary, path)?;
         DiskFs.sync_dir(path.parent().unwrap_or(&self.root))
     }
-
-    fn list_from(&self, folder: &str, after: &str) -> io::Result<Listing> {
-        let parent = self.root.parent().unwrap_or(&self.root);
-        parent.metadata().map_err(at(parent))?;
-        let path = self.root.join(folder);
-        let entries = if_found(fs::read_dir(&path)).map_err(at(&path))?;
-        let mut listing = Listing::default();
-        for entry in entries.into_iter().flatten() {
-            let entry = entry.map_err(at(&path))?;
-            activity::note();
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if name.as_str() <= after {
-                continue;
-            }
-            match if_found(entry.path().metadata()).map_err(at(&path))? {
-                Some(found) if found.is_dir() => listing.folders.push(name),
-                Some(found) => listing.objects.push(Object {
-                    name,
-                    is_empty: found.len() == 0,
-                    is_archived: false,
-                    stored_at: found.mtime(),
-                }),
-                None => {}
-            }
-        }
-        Ok(listing)
-    }
 }
 
 impl ObjectStore for Directory {
@@ -111,11 +84,35 @@ impl ObjectStore for Directory {
         Ok(())
     }
 
-    fn list(&self, folder: &str) -> io::Result<Listing> {
-        self.list_from(folder, "")
-    }
-
-    fn list_after(&self, folder: &str, name: &str) -> io::Result<Vec<Object>> {
-        Ok(self.list_from(folder, name)?.objects)
+    fn walk(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        visit: &mut dyn FnMut(Object),
+    ) -> io::Result<Vec<String>> {
+        let parent = self.root.parent().unwrap_or(&self.root);
+        parent.metadata().map_err(at(parent))?;
+        let path = self.root.join(folder);
+        let entries = if_found(fs::read_dir(&path)).map_err(at(&path))?;
+        let mut folders = Vec::new();
+        for entry in entries.into_iter().flatten() {
+            let entry = entry.map_err(at(&path))?;
+            activity::note();
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if Some(name.as_str()) <= after {
+                continue;
+            }
+            match if_found(entry.path().metadata()).map_err(at(&path))? {
+                Some(found) if found.is_dir() => folders.push(name),
+                Some(found) => visit(Object {
+                    name,
+                    is_empty: found.len() == 0,
+                    is_archived: false,
+                    stored_at: found.mtime(),
+                }),
+                None => {}
+            }
+        }
+        Ok(folders)
     }
 }

@@ -12,7 +12,7 @@ use url::Url;
 
 use super::credentials::Provider;
 use super::http::{Access, Client, Peer, Response, Variables, one_line, origin, parse_time};
-use super::store::{Listing, Object, ObjectStore};
+use super::store::{Object, ObjectStore};
 
 pub(super) const ENDPOINT_VARIABLES: [&str; 3] =
     ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
@@ -180,40 +180,6 @@ impl S3 {
         ))
     }
 
-    fn list_from(&self, folder: &str, after: Option<&str>) -> io::Result<Listing> {
-        let prefix = format!("{}{folder}/", self.prefix);
-        let name = |key: &str| match key.strip_prefix(&prefix) {
-            Some(name) => Ok(name.trim_end_matches('/').to_owned()),
-            None => Err(self.invalid_listing()),
-        };
-        let after = after.map(|name| format!("{prefix}{name}"));
-        let (mut listing, mut token) = (Listing::default(), None);
-        loop {
-            let mut page = self.list_page(&prefix, after.as_deref(), token.as_deref())?;
-            // Some stores ignore `start-after`.
-            page.contents
-                .retain(|object| Some(&object.key) > after.as_ref());
-            for object in page.contents {
-                let time = object.last_modified.as_deref().and_then(parse_time);
-                let class = object.storage_class.as_deref().unwrap_or_default();
-                listing.objects.push(Object {
-                    name: name(&object.key)?,
-                    is_empty: object.size == Some(0),
-                    is_archived: ARCHIVE_CLASSES.contains(&class),
-                    stored_at: time.ok_or_else(|| self.invalid_listing())?,
-                });
-            }
-            for folder in page.common_prefixes {
-                listing.folders.push(name(&folder.prefix)?);
-            }
-            match page.next_continuation_token {
-                None => return Ok(listing),
-                next if next == token => return Err(self.invalid_listing()),
-                next => token = next,
-            }
-        }
-    }
-
     fn list_page(
         &self,
         prefix: &str,
@@ -321,11 +287,42 @@ impl ObjectStore for S3 {
         }
     }
 
-    fn list(&self, folder: &str) -> io::Result<Listing> {
-        self.list_from(folder, None)
-    }
-
-    fn list_after(&self, folder: &str, name: &str) -> io::Result<Vec<Object>> {
-        Ok(self.list_from(folder, Some(name))?.objects)
+    fn walk(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        visit: &mut dyn FnMut(Object),
+    ) -> io::Result<Vec<String>> {
+        let prefix = format!("{}{folder}/", self.prefix);
+        let name = |key: &str| match key.strip_prefix(&prefix) {
+            Some(name) => Ok(name.trim_end_matches('/').to_owned()),
+            None => Err(self.invalid_listing()),
+        };
+        let after = after.map(|name| format!("{prefix}{name}"));
+        let (mut folders, mut token) = (Vec::new(), None);
+        loop {
+            let mut page = self.list_page(&prefix, after.as_deref(), token.as_deref())?;
+            // Some stores ignore `start-after`.
+            page.contents
+                .retain(|object| Some(&object.key) > after.as_ref());
+            for object in page.contents {
+                let time = object.last_modified.as_deref().and_then(parse_time);
+                let class = object.storage_class.as_deref().unwrap_or_default();
+                visit(Object {
+                    name: name(&object.key)?,
+                    is_empty: object.size == Some(0),
+                    is_archived: ARCHIVE_CLASSES.contains(&class),
+                    stored_at: time.ok_or_else(|| self.invalid_listing())?,
+                });
+            }
+            for folder in page.common_prefixes {
+                folders.push(name(&folder.prefix)?);
+            }
+            match page.next_continuation_token {
+                None => return Ok(folders),
+                next if next == token => return Err(self.invalid_listing()),
+                next => token = next,
+            }
+        }
     }
 }

@@ -17,13 +17,26 @@ pub(crate) trait ObjectStore: Send + Sync {
     /// Also succeeds if the object is missing.
     fn delete(&self, key: &str) -> io::Result<()>;
 
-    /// Everything directly in `folder`, in any order. An incomplete listing is an error.
-    fn list(&self, folder: &str) -> io::Result<Listing>;
+    /// Passes the objects directly in `folder` to `visit`, in any order, and returns its folders.
+    /// With `after`, only objects that sort after it count. An incomplete listing is an error.
+    fn walk(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        visit: &mut dyn FnMut(Object),
+    ) -> io::Result<Vec<String>>;
+
+    /// Everything directly in `folder`.
+    fn list(&self, folder: &str) -> io::Result<Listing> {
+        let mut objects = Vec::new();
+        let folders = self.walk(folder, None, &mut |object| objects.push(object))?;
+        Ok(Listing { objects, folders })
+    }
 
     /// The objects in `folder` whose names sort after `name`.
     fn list_after(&self, folder: &str, name: &str) -> io::Result<Vec<Object>> {
-        let mut objects = self.list(folder)?.objects;
-        objects.retain(|object| object.name.as_str() > name);
+        let mut objects = Vec::new();
+        self.walk(folder, Some(name), &mut |object| objects.push(object))?;
         Ok(objects)
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::mpsc::Receiver;
 use std::sync::{Mutex, MutexGuard};
 
-use crate::backup::objects::store::{Listing, Object, ObjectStore};
+use crate::backup::objects::store::{Object, ObjectStore};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Fate {
@@ -151,15 +151,21 @@ impl ObjectStore for Memory {
         respond(fate)
     }
 
-    fn list(&self, folder: &str) -> io::Result<Listing> {
+    fn walk(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        visit: &mut dyn FnMut(Object),
+    ) -> io::Result<Vec<String>> {
         let mut state = self.state();
         respond(state.request(format!("LIST {folder}")))?;
-        let mut listing = Listing::default();
+        let mut folders = Vec::new();
         for (key, &(ref content, stored_at)) in &state.objects {
             if let Some(name) = key.strip_prefix(&format!("{folder}/")) {
                 match name.split_once('/') {
-                    Some((inner, _)) => listing.folders.push(inner.to_owned()),
-                    None => listing.objects.push(Object {
+                    Some((inner, _)) => folders.push(inner.to_owned()),
+                    None if Some(name) <= after => {}
+                    None => visit(Object {
                         name: name.to_owned(),
                         is_empty: content.is_empty(),
                         is_archived: state.archived.contains(key),
@@ -168,6 +174,6 @@ impl ObjectStore for Memory {
                 }
             }
         }
-        Ok(listing)
+        Ok(folders)
     }
 }

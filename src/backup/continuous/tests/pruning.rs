@@ -6,7 +6,7 @@ use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, assert_fails, copy_name, last_time, upkeep};
 use crate::backup::continuous::blocks::{self, Sha256};
 use crate::backup::continuous::point::{self, Point, exact_time};
-use crate::backup::continuous::upkeep::Keep;
+use crate::backup::continuous::upkeep::{GARBAGE_MAX, Keep};
 use crate::backup::objects::ObjectStore;
 
 #[test]
@@ -247,5 +247,35 @@ fn a_shorter_period_applies_once_the_copies_with_a_longer_one_have_expired() {
         assert_eq!(site.copy_numbers()[0], oldest);
         site.store.pass_days(1);
     }
+    site.assert_restorable();
+}
+
+#[test]
+fn the_next_inspection_deletes_the_unused_blocks_that_one_cannot_hold() {
+    let site = Site::new();
+    for number in 0..GARBAGE_MAX + 7 {
+        let key = Sha256::of(&number.to_be_bytes()).block_key();
+        site.store.put(&key, b"x").unwrap();
+    }
+    site.store.pass_days(2);
+    let mut writer = site.back_up();
+    for deleted in [GARBAGE_MAX, GARBAGE_MAX + 7] {
+        assert_eq!(upkeep(&mut writer, Keep::Days(7)), "");
+        assert_eq!(site.store.count_requests("DELETE blocks"), deleted);
+    }
+    site.assert_restorable();
+}
+
+#[test]
+fn a_needed_block_stays_although_an_unused_one_has_the_same_prefix() {
+    let site = Site::new();
+    site.put("orders", 50_000);
+    site.back_up();
+    for hash in blocks::list(&*site.store).unwrap() {
+        let key = format!("blocks/{:016x}{:048}", hash.prefix(), 0);
+        site.store.put(&key, b"x").unwrap();
+    }
+    site.store.pass_days(2);
+    assert_eq!(upkeep(&mut site.back_up(), Keep::Days(1)), "");
     site.assert_restorable();
 }
