@@ -12,6 +12,7 @@ use super::packing::Packer;
 use super::parallel::Task;
 use super::point::{Checkpoint, Header, Point};
 use super::uploader::{Priority, Uploader};
+use super::waste::Waste;
 
 /// A checkpoint is due after so many points, or so many bytes of them.
 const POINTS_MAX: u64 = if cfg!(test) { 4 } else { 256 };
@@ -33,10 +34,10 @@ pub(super) struct Checkpoints {
     running: Option<Task<io::Result<Outcome>>>,
     /// The points after that of the running checkpoint.
     later: Vec<Point>,
-    /// These three describe the points since the latest attempt began.
+    /// These two describe the points since the latest attempt began.
     points: u64,
     bytes: u64,
-    has_dropped_extents: bool,
+    waste: Waste,
     failures: u32,
     error: Option<io::Error>,
 }
@@ -44,7 +45,7 @@ pub(super) struct Checkpoints {
 struct Outcome {
     ledger: Option<Block>,
     /// After an error, the checkpoint may still arrive, so its ledger counts in any case.
-    stored: io::Result<(Checkpoint, Manifest)>,
+    stored: io::Result<(Checkpoint, Manifest, Waste)>,
 }
 
 impl Checkpoints {
@@ -54,8 +55,7 @@ impl Checkpoints {
         self.points += 1;
         self.bytes += inline.map(|extent| extent.bytes).sum::<u64>();
         self.bytes += CHANGE_BYTES * point.changed.len() as u64;
-        self.has_dropped_extents |=
-            !point.removed.is_empty() || point.changed.iter().any(|change| change.keep == 0);
+        self.waste.download_max += named_bytes(&point);
         if self.running.is_some() {
             self.later.push(point);
         }
@@ -79,7 +79,7 @@ impl Checkpoints {
             self.stored.is_none()
                 || self.points >= POINTS_MAX
                 || self.bytes >= POINT_BYTES_MAX
-                || std::mem::take(&mut self.has_dropped_extents) && merge::is_wasteful(manifest)
+                || self.waste.needs_checkpoint(manifest)
         };
         if !is_due {
             return;
@@ -91,6 +91,7 @@ impl Checkpoints {
             header,
             manifest: manifest.clone(),
             needed: self.needed.clone(),
+            waste: self.waste.clone(),
             is_first: self.stored.is_none(),
         };
         match Task::spawn(|is_cancelled| attempt.run(Priority::Background(is_cancelled))) {
@@ -116,9 +117,11 @@ impl Checkpoints {
         for point in later {
             self.needed.add_point(point);
         }
-        let (checkpoint, mut manifest) = outcome.stored?;
+        let (checkpoint, mut manifest, waste) = outcome.stored?;
         later.iter().try_for_each(|point| manifest.apply(point))?;
         self.stored = Some(checkpoint);
+        self.waste = waste;
+        self.waste.download_max += later.iter().map(named_bytes).sum::<u64>();
         Ok(manifest)
     }
 
@@ -139,24 +142,41 @@ impl Checkpoints {
     }
 }
 
+fn named_bytes(point: &Point) -> u64 {
+    point.extents().map(|extent| extent.bytes).sum()
+}
+
 struct Attempt {
     root: PathBuf,
     uploader: Arc<Uploader>,
     header: Header,
     manifest: Manifest,
     needed: Needed,
+    waste: Waste,
     is_first: bool,
 }
 
 impl Attempt {
     fn run(self, priority: Priority<'_>) -> io::Result<Outcome> {
-        let (uploader, mut manifest, mut needed) = (&*self.uploader, self.manifest, self.needed);
+        let (uploader, mut needed, mut waste) = (&*self.uploader, self.needed, self.waste);
         let packer = Packer {
             uploader,
             priority,
             inline_bytes_max: 0,
         };
-        manifest = merge::merge_extents(&manifest, &self.root, self.is_first, packer, &mut needed)?;
+        let (mut manifest, merged_bytes) = merge::merge_extents(
+            &self.manifest,
+            &self.root,
+            self.is_first,
+            packer,
+            &mut needed,
+        )?;
+        drop(self.manifest);
+        waste.download_max += merged_bytes;
+        if self.is_first || waste.exceeds_limit(&manifest) {
+            waste = Waste::count(&manifest, packer)?;
+        }
+        waste.reduce(&mut manifest, &self.root, packer, &mut needed)?;
         manifest = merge::make_lists(&manifest, packer, &mut needed)?;
         let ledger = needed.store(uploader)?;
         let checkpoint = Checkpoint {
@@ -174,7 +194,7 @@ impl Attempt {
         let stored = uploader.schedule(&[object.len() as u64], priority, &put);
         Ok(Outcome {
             ledger,
-            stored: stored.map(|()| (checkpoint, manifest)),
+            stored: stored.map(|()| (checkpoint, manifest, waste)),
         })
     }
 }

@@ -11,7 +11,7 @@ use super::envelope;
 use super::parallel::lock;
 use crate::backup::objects::ObjectStore;
 
-/// An append of this size gets a block of its own, and is never uploaded again.
+/// An append of this size is not merged with others.
 pub(super) const LARGE_BYTES: u64 = BLOCK_BYTES / 32;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use super::entry::Entry;
 use super::extent::{self, Extent, LARGE_BYTES, Reader, Source, checksum, positioned};
 use super::ledger::Needed;
 use super::manifest::{Manifest, top_directory};
-use super::packing::{Packer, Piece};
+use super::packing::{Packer, Piece, Placement};
 use super::uploader::BACKGROUND_BYTES;
 use crate::ordered::SharedSort;
 
@@ -30,7 +30,6 @@ struct Span<'a> {
     path: &'a str,
     entry: &'a Entry,
     indexes: Range<usize>,
-    needs_own_block: bool,
 }
 
 impl<'a> Span<'a> {
@@ -39,7 +38,6 @@ impl<'a> Span<'a> {
             path,
             entry,
             indexes,
-            needs_own_block: false,
         }
     }
 
@@ -48,6 +46,23 @@ impl<'a> Span<'a> {
             .extents
             .get(self.indexes.clone())
             .unwrap_or_default()
+    }
+
+    fn piece(&self) -> Piece<'a> {
+        let bytes = extent::length(self.extents());
+        let mut later = self.entry.extents.iter().skip(self.indexes.end);
+        let placement = if bytes >= LARGE_BYTES {
+            Placement::OwnBlock
+        } else if later.any(Extent::is_large) {
+            Placement::Final
+        } else {
+            Placement::Temporary
+        };
+        Piece {
+            path: self.path,
+            bytes,
+            placement,
+        }
     }
 
     /// Appends its bytes. Local ones count only if their checksum matches. Returns false for a file
@@ -91,6 +106,20 @@ fn runs(extents: &[Extent], is_wanted: &dyn Fn(&Extent) -> bool) -> Vec<Range<us
     runs
 }
 
+/// Splits a run into ranges that fit into a background block, or have one extent.
+fn split_run(extents: &[Extent], run: Range<usize>) -> Vec<Range<usize>> {
+    let (mut ranges, mut start, mut bytes) = (Vec::new(), run.start, 0);
+    for (index, extent) in run.clone().zip(extents.iter().skip(run.start)) {
+        if index > start && bytes + extent.bytes > BACKGROUND_BYTES {
+            ranges.push(start..index);
+            (start, bytes) = (index, 0);
+        }
+        bytes += extent.bytes;
+    }
+    ranges.push(start..run.end);
+    ranges
+}
+
 /// The index from which on parts of these sizes are merged. A part is rewritten only into one of at
 /// least four times its size, so both the parts and the rewrites of a byte stay logarithmic.
 fn merge_start(sizes: &[u64]) -> usize {
@@ -110,24 +139,18 @@ fn plan_file<'a>(
     packed: &mut Vec<Span<'a>>,
 ) {
     let span = |indexes| Span::new(path, entry, indexes);
-    let own = |indexes| Span {
-        needs_own_block: true,
-        ..span(indexes)
-    };
-    for run in runs(&entry.extents, &|extent| !extent.is_large()) {
-        let (mut start, mut bytes) = (run.start, 0);
-        for (index, extent) in run.clone().zip(span(run.clone()).extents()) {
-            if bytes + extent.bytes > BACKGROUND_BYTES {
-                merged.push(own(start..index));
-                (start, bytes) = (index, 0);
-            }
-            bytes += extent.bytes;
-        }
-        let rest = span(start..run.end).extents();
+    let small = runs(&entry.extents, &|extent| !extent.is_large());
+    for run in small
+        .into_iter()
+        .flat_map(|run| split_run(&entry.extents, run))
+    {
+        let (start, rest) = (run.start, span(run.clone()).extents());
         // A run before a large extent no longer grows.
-        if bytes >= LARGE_BYTES || run.end < entry.extents.len() {
-            if !matches!(rest, [only] if only.is_unshared()) {
-                merged.push(own(start..run.end));
+        if extent::length(rest) >= LARGE_BYTES || run.end < entry.extents.len() {
+            match rest {
+                [only] if only.is_unshared() => {}
+                [only] if !only.is_inline() => packed.push(span(run)),
+                _ => merged.push(span(run)),
             }
             continue;
         }
@@ -157,20 +180,6 @@ fn packs_to_rewrite<'a>(extents: impl Iterator<Item = &'a Extent>) -> HashSet<Bl
     chosen.map(|(pack, _)| pack).collect()
 }
 
-/// Whether a restore would download clearly more than twice the size of the files.
-pub(super) fn is_wasteful(manifest: &Manifest) -> bool {
-    let (mut packs, mut download) = (HashSet::new(), 0);
-    for extent in manifest.extents() {
-        download += match extent.source {
-            Source::Block(pack) if !extent.is_unshared() => {
-                u64::from(packs.insert(pack)) * pack.bytes
-            }
-            _ => extent.bytes,
-        };
-    }
-    download > 2 * manifest.bytes() + BLOCK_BYTES / 2
-}
-
 /// The spans of each file must be in order.
 fn replace(
     manifest: &Manifest,
@@ -193,14 +202,14 @@ fn replace(
 }
 
 /// Merges small extents. With `renews_metadata`, all small files but logs get a new pack, so that
-/// one lost object cannot make every copy unusable.
+/// one lost object cannot make every copy unusable. Also returns the bytes that it has moved.
 pub(super) fn merge_extents(
     manifest: &Manifest,
     root: &Path,
     renews_metadata: bool,
     packer: Packer<'_>,
     needed: &mut Needed,
-) -> io::Result<Manifest> {
+) -> io::Result<(Manifest, u64)> {
     let (mut spans, mut staying) = (Vec::new(), Vec::new());
     for (path, entry) in &manifest.entries {
         plan_file(path, entry, &mut spans, &mut staying);
@@ -220,22 +229,48 @@ pub(super) fn merge_extents(
         spans.append(&mut group);
     }
     spans.order_by_key(|span| (span.path, span.indexes.start));
-    let pieces = spans.iter().map(|span| Piece {
-        path: span.path,
-        bytes: extent::length(span.extents()),
-        needs_own_block: span.needs_own_block,
-    });
+    rewrite(manifest, &spans, root, packer, needed)
+}
+
+/// Moves the chosen extents into new blocks. Also returns their size.
+pub(super) fn move_extents(
+    manifest: &Manifest,
+    root: &Path,
+    is_chosen: &dyn Fn(&Extent) -> bool,
+    packer: Packer<'_>,
+    needed: &mut Needed,
+) -> io::Result<(Manifest, u64)> {
+    let mut spans = Vec::new();
+    for (path, entry) in &manifest.entries {
+        for run in runs(&entry.extents, is_chosen) {
+            let ranges = split_run(&entry.extents, run).into_iter();
+            spans.extend(ranges.map(|indexes| Span::new(path, entry, indexes)));
+        }
+    }
+    rewrite(manifest, &spans, root, packer, needed)
+}
+
+/// Uploads each span as one extent.
+fn rewrite(
+    manifest: &Manifest,
+    spans: &[Span<'_>],
+    root: &Path,
+    packer: Packer<'_>,
+    needed: &mut Needed,
+) -> io::Result<(Manifest, u64)> {
+    let pieces: Vec<_> = spans.iter().map(Span::piece).collect();
     let reader = Reader::new(&*packer.uploader.store);
-    let extents = packer.store(&pieces.collect::<Vec<_>>(), &|index, content| {
+    let extents = packer.store(&pieces, &|index, content| {
         spans
             .get(index)
             .map_or(Ok(false), |span| span.read(root, &reader, content))
     })?;
     let results = extents.into_iter().map(|extent| Some(vec![extent?]));
-    Ok(replace(manifest, &spans, results.collect(), needed))
+    let bytes = pieces.iter().map(|piece| piece.bytes).sum();
+    Ok((replace(manifest, spans, results.collect(), needed), bytes))
 }
 
-/// Moves long runs of a file's own blocks into lists, so that a manifest grows with the number of
+/// Moves long runs of a file's extents into lists, so that a manifest grows with the number of
 /// files and not with their size.
 pub(super) fn make_lists(
     manifest: &Manifest,
@@ -256,7 +291,7 @@ pub(super) fn make_lists(
         } else {
             ACTIVE_LIST_MIN
         };
-        let is_wanted = |extent: &Extent| extent.is_unshared() && (is_sealed || !extent.is_list());
+        let is_wanted = |extent: &Extent| !extent.is_inline() && (is_sealed || !extent.is_list());
         // Small extents at the end are still to be merged.
         let end = entry
             .extents
@@ -270,7 +305,7 @@ pub(super) fn make_lists(
             }
         }
     }
-    let size = |span: &Span<'_>| extent::length(span.extents()) / LARGE_BYTES * LISTED_BYTES;
+    let size = |span: &Span<'_>| list_bytes(span.extents());
     let sizes: Vec<_> = spans.iter().map(size).collect();
     let results: Vec<_> = spans.iter().map(|_| OnceLock::new()).collect();
     packer
@@ -285,6 +320,11 @@ pub(super) fn make_lists(
         })?;
     let results = results.into_iter().map(OnceLock::into_inner);
     Ok(replace(manifest, &spans, results.collect(), needed))
+}
+
+/// Estimates the size of a list with these extents, and with those that they list.
+pub(super) fn list_bytes(extents: &[Extent]) -> u64 {
+    extent::length(extents) / LARGE_BYTES * LISTED_BYTES
 }
 
 /// `None` if one of the extents is a lost list.

@@ -34,6 +34,7 @@ mod upgrade;
 mod upkeep;
 mod uploader;
 mod verify;
+mod waste;
 mod writer;
 
 pub(crate) use catalog::Catalog;

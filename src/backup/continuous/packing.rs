@@ -1,25 +1,39 @@
-//! Stores pieces of files: large ones in blocks of their own, and small ones in packs or inline.
+//! Stores pieces of files: in blocks of their own, in packs, or inline.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::OnceLock;
 
-use super::blocks::to_usize;
+use super::blocks::{BLOCK_BYTES, to_usize};
 use super::extent::{Extent, LARGE_BYTES, Source, checksum};
 use super::manifest::top_directory;
 use super::uploader::{Priority, Uploader};
 use crate::backup::files::log_base;
 use crate::storage::data_dir::parse_partition_dir;
 
+/// The largest pack of [`Placement::Final`] pieces. Reading one of them downloads all of it.
+const FINAL_PACK_BYTES: u64 = BLOCK_BYTES / 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Placement {
+    OwnBlock,
+    /// Inline, or packed with other pieces that a checkpoint may merge.
+    Temporary,
+    /// Packed with other pieces of its topic that stay where they are.
+    Final,
+    /// With the other pieces of the lost pack that has this hash prefix, to recreate that pack.
+    Lost(u64),
+}
+
 pub(super) struct Piece<'a> {
     pub(super) path: &'a str,
     pub(super) bytes: u64,
-    pub(super) needs_own_block: bool,
+    pub(super) placement: Placement,
 }
 
 /// Only pieces of one group share a pack.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Group<'a> {
+pub(super) enum Group<'a> {
     /// Kept apart, so that a lost pack of records costs only those records.
     Metadata,
     QuietTopics,
@@ -28,7 +42,7 @@ enum Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    fn of(path: &'a str) -> Self {
+    pub(super) fn of(path: &'a str) -> Self {
         match top_directory(path).and_then(parse_partition_dir) {
             Some((topic, _)) if log_base(path).is_some() => Self::Topic(topic),
             _ => Self::Metadata,
@@ -45,24 +59,31 @@ struct Pack {
 
 fn arrange(pieces: &[Piece<'_>], block_bytes: u64) -> (Vec<Pack>, Vec<Pack>) {
     let mut sizes: HashMap<_, u64> = HashMap::new();
-    for piece in pieces.iter().filter(|piece| !piece.needs_own_block) {
-        *sizes.entry(Group::of(piece.path)).or_default() += piece.bytes;
+    for piece in pieces {
+        if piece.placement == Placement::Temporary {
+            *sizes.entry(Group::of(piece.path)).or_default() += piece.bytes;
+        }
     }
     let (mut full, mut open) = (Vec::new(), BTreeMap::<_, Pack>::new());
     for (index, piece) in pieces.iter().enumerate() {
-        if piece.needs_own_block {
-            full.push(Pack {
-                pieces: vec![index],
-                bytes: piece.bytes,
-            });
-            continue;
-        }
-        let group = match Group::of(piece.path) {
-            group @ Group::Topic(_) if sizes.get(&group) < Some(&LARGE_BYTES) => Group::QuietTopics,
-            group => group,
+        let (group, bytes_max) = match (piece.placement, Group::of(piece.path)) {
+            (Placement::OwnBlock, _) | (Placement::Final, Group::Metadata) => {
+                full.push(Pack {
+                    pieces: vec![index],
+                    bytes: piece.bytes,
+                });
+                continue;
+            }
+            (Placement::Final, group) => (group, block_bytes.min(FINAL_PACK_BYTES)),
+            (Placement::Temporary, group @ Group::Topic(_))
+                if sizes.get(&group) < Some(&LARGE_BYTES) =>
+            {
+                (Group::QuietTopics, block_bytes)
+            }
+            (_, group) => (group, block_bytes),
         };
-        let pack = open.entry(group).or_default();
-        if pack.bytes + piece.bytes > block_bytes {
+        let pack = open.entry((piece.placement, group)).or_default();
+        if pack.bytes + piece.bytes > bytes_max {
             full.push(std::mem::take(pack));
         }
         pack.pieces.push(index);

@@ -13,7 +13,7 @@ use super::capture::{Captured, modified_ns};
 use super::entry::{Entry, LogState};
 use super::extent::{self, Extent, LARGE_BYTES, Reader, checksum, positioned};
 use super::identity::leader_epoch;
-use super::packing::{Packer, Piece};
+use super::packing::{Packer, Piece, Placement};
 use crate::backup::activity;
 use crate::backup::files::at;
 use crate::backup::objects::ObjectStore;
@@ -34,7 +34,7 @@ pub(super) struct Changed {
 
 enum Part {
     Stored(Extent),
-    New(Range<u64>),
+    New(Range<u64>, Placement),
 }
 
 /// A stored extent at its position, compared with the local bytes.
@@ -83,12 +83,12 @@ impl Scanner {
                 plan => plan.map_err(at(path.as_ref()))?,
             };
             for part in &parts {
-                if let Part::New(range) = part {
+                if let Part::New(range, placement) = part {
                     let bytes = range.end - range.start;
                     pieces.push(Piece {
                         path,
                         bytes,
-                        needs_own_block: bytes >= LARGE_BYTES,
+                        placement: *placement,
                     });
                     sources.push((file, range.start, bytes));
                 }
@@ -112,7 +112,7 @@ impl Scanner {
             let mut extents = Vec::with_capacity(parts.len());
             extents.extend(parts.into_iter().filter_map(|part| match part {
                 Part::Stored(extent) => Some(extent),
-                Part::New(_) => uploaded.next().flatten(),
+                Part::New(..) => uploaded.next().flatten(),
             }));
             if extent::length(&extents) == file.length && file.is_intact(has_restarted)? {
                 let entry = Entry {
@@ -156,16 +156,18 @@ impl Scanner {
         let (mut parts, mut end) = (Vec::with_capacity(kept.len() + 1), 0);
         let block_bytes = packer.priority.block_bytes();
         for compared in kept {
-            parts.extend(split(end..compared.position, block_bytes));
+            parts.extend(split(end..compared.position, block_bytes, false));
             end = compared.end();
             // The same range gives the same block, which also repairs the earlier points.
             parts.push(if compared.is_present {
                 Part::Stored(compared.extent)
             } else {
-                Part::New(compared.position..end)
+                Part::New(compared.position..end, placement_of_lost(&compared.extent))
             });
         }
-        parts.extend(split(end..file.length, block_bytes));
+        // Sealed segments differ in age, and an interrupted copy must find their blocks again.
+        let is_append = file.active_tail.is_some() || end > 0;
+        parts.extend(split(end..file.length, block_bytes, is_append));
         if file.base.is_none() {
             return Ok((parts, None));
         }
@@ -361,10 +363,27 @@ fn topic_checksum(file: &Captured) -> u64 {
     file.partition.map_or(0, |(id, _)| checksum(&id))
 }
 
-fn split(range: Range<u64>, block_bytes: u64) -> impl Iterator<Item = Part> {
+fn split(range: Range<u64>, block_bytes: u64, is_append: bool) -> impl Iterator<Item = Part> {
     let end = range.end;
-    let starts = range.step_by(to_usize(block_bytes));
-    starts.map(move |start| Part::New(start..end.min(start + block_bytes)))
+    range.step_by(to_usize(block_bytes)).map(move |start| {
+        let bytes = block_bytes.min(end - start);
+        let placement = if bytes < LARGE_BYTES {
+            Placement::Temporary
+        } else if is_append && bytes < block_bytes / 4 {
+            Placement::Final
+        } else {
+            Placement::OwnBlock
+        };
+        Part::New(start..start + bytes, placement)
+    })
+}
+
+fn placement_of_lost(extent: &Extent) -> Placement {
+    match extent.source.block() {
+        _ if !extent.is_large() => Placement::Temporary,
+        Some(pack) if !extent.is_unshared() => Placement::Lost(pack.hash.prefix()),
+        _ => Placement::OwnBlock,
+    }
 }
 
 /// Stored extents that differ from the local bytes.

@@ -10,6 +10,7 @@ mod checkpoints;
 mod files;
 mod history;
 mod memory;
+mod packs;
 mod pruning;
 mod restoring;
 mod seeded;
