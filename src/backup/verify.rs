@@ -157,7 +157,12 @@ pub(crate) fn summary(dir: &Path, totals: &Totals) -> String {
 
 /// Counts what would block the restore of a directory whose broker may be running, or has crashed.
 pub(super) fn count_damage(root: &Path) -> io::Result<u64> {
-    let (_, mut problems) = Check::shared(root, |_| {}).collect()?;
+    count_damage_in(root, &|_, _| true)
+}
+
+/// As [`count_damage`], but skips the logs of other partitions.
+pub(super) fn count_damage_in(root: &Path, filter: Filter<'_>) -> io::Result<u64> {
+    let (_, mut problems) = Check::shared(root, |_| {}).only(filter).collect()?;
     problems.retain(|problem| {
         !problem.is_rebuildable() && is_incomplete_write(root, &problem.finding) != Some(true)
     });

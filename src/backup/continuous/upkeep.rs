@@ -13,7 +13,9 @@ use super::parallel::{self, REQUESTS, lock};
 use super::point::{CHECKPOINTS, Checkpoint};
 use crate::backup::objects::ObjectStore;
 use crate::backup::objects::store::Object;
-use crate::backup::{Console, verify};
+use crate::backup::{Console, now_ms, verify};
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::scrub::ScrubState;
 use crate::timeout::within;
 
 pub(super) const DAY_SECONDS: i64 = 86_400;
@@ -118,13 +120,6 @@ impl Inspection {
     }
 
     fn prune(&self, keep: Keep, catalog: &Catalog) -> io::Result<Vec<Sha256>> {
-        // A single backup has verified before it began. A topic that is deleted meanwhile can fail one verification.
-        if matches!(keep, Keep::Days(_))
-            && !matches!(verify::count_damage(&self.root), Ok(0))
-            && verify::count_damage(&self.root)? > 0
-        {
-            return Err(io::Error::other(DAMAGED));
-        }
         let mut copies = Vec::new();
         for copy in &catalog.copies {
             copies.push(Listed {
@@ -144,6 +139,10 @@ impl Inspection {
                 "the copy {} belongs to a continuous backup; omit --keep, use another prefix, or delete that copy yourself",
                 copy.name
             )));
+        }
+        // A single backup has verified before it began.
+        if matches!(keep, Keep::Days(_)) {
+            self.check_directory(!expired.is_empty(), kept.first().unwrap_or(newest).copy)?;
         }
         self.warn_of_longer_period(keep, kept);
         // A younger block may belong to an upload whose point is still to come.
@@ -168,6 +167,30 @@ impl Inspection {
             })?;
         }
         Ok(garbage)
+    }
+
+    /// Fails if the metadata is damaged, or if an expired copy may be the last with some records.
+    ///
+    /// Such records were damaged before the oldest kept copy began. If the broker has made a whole
+    /// background check since then, only the partitions with findings need to be read.
+    fn check_directory(&self, has_expired: bool, oldest_kept: &DatedCopy) -> io::Result<()> {
+        let scrub = ScrubState::read(&DiskFs, &self.root);
+        let times = oldest_kept.first.as_ref().zip(scrub.checked_since_ms);
+        let is_checked =
+            times.is_some_and(|(first, since)| first.time_ms < since && since <= now_ms());
+        let findings = scrub.findings.iter();
+        let suspects: HashSet<_> = findings
+            .map(|place| (place.topic.as_str(), place.partition))
+            .collect();
+        let is_read = |topic: &str, partition: u32| {
+            has_expired && (!is_checked || suspects.contains(&(topic, partition)))
+        };
+        let count_damage = || verify::count_damage_in(&self.root, &is_read);
+        // A topic that is deleted meanwhile can fail one verification.
+        if !matches!(count_damage(), Ok(0)) && count_damage()? > 0 {
+            return Err(io::Error::other(DAMAGED));
+        }
+        Ok(())
     }
 
     fn spare(&self, needed: Needed, unused: &Mutex<PrefixSet>) -> io::Result<()> {

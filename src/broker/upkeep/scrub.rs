@@ -11,7 +11,7 @@ use crate::broker::configs::keys::{VERIFY_ENABLE, VERIFY_INITIAL_DELAY_MS};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::fs::task::Task;
-use crate::storage::data_dir::scrub::{Place, ScrubState};
+use crate::storage::data_dir::scrub::{Pass, Place, ScrubState};
 use crate::storage::{Log, SegmentCheck};
 
 /// The time in which all bytes are checked once.
@@ -117,7 +117,10 @@ impl<F: Fs> Store<F> {
         scrub.bytes_left = Some(due_bytes.min(bytes_max)).filter(|bytes| *bytes < total);
         scrub.due = Some(now.mono);
         scrub.state.share_ms = Some(now.wall_ms);
-        scrub.state.pass.get_or_insert_default();
+        scrub.state.pass.get_or_insert_with(|| Pass {
+            began_ms: Some(now.wall_ms),
+            ..Pass::default()
+        });
     }
 
     /// Starts or collects one piece, and stores new findings, whoever made them.
@@ -216,7 +219,7 @@ impl<F: Fs> Store<F> {
         state.share_ms = state
             .share_ms
             .map(|time| time.saturating_sub_unsigned(unused_ms));
-        state.pass = None;
+        state.checked_since_ms = state.pass.take().and_then(|pass| pass.began_ms);
         state.completed_ms = Some(now.wall_ms);
         log::info!("the background check has read all segments: damaged_partitions={damaged}");
     }

@@ -24,6 +24,8 @@ pub(crate) struct Place {
 /// A pass over all partitions, in the order of their names.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pass {
+    /// `None` if 0.7.0 began it.
+    pub(crate) began_ms: Option<i64>,
     pub(crate) next: Place,
     /// The end of that partition when the pass reached it. A producer can outrun the check.
     pub(crate) end_offset: Option<i64>,
@@ -37,6 +39,8 @@ pub(crate) struct ScrubState {
     pub(crate) share_ms: Option<i64>,
     /// The end of the last full pass.
     pub(crate) completed_ms: Option<i64>,
+    /// The start of that pass. Any older damage is among the findings.
+    pub(crate) checked_since_ms: Option<i64>,
     pub(crate) findings: Vec<Place>,
 }
 

@@ -2,12 +2,17 @@
 
 use std::fs;
 
+use super::bases::flip;
 use super::memory::Fate;
-use super::site::{DAY_MS, NOW, Site, assert_fails, copy_name, last_time, upkeep};
+use super::site::{DAY_MS, NOW, Site, assert_fails, copy_name, last_time, upkeep, wait_until};
 use crate::backup::continuous::blocks::{self, Sha256};
 use crate::backup::continuous::point::{self, Point, exact_time};
 use crate::backup::continuous::upkeep::{GARBAGE_MAX, Keep};
+use crate::backup::now_ms;
 use crate::backup::objects::ObjectStore;
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::scrub::ScrubState;
+use crate::testing::Broker;
 
 #[test]
 fn neither_a_crash_loop_nor_a_clock_jump_expires_a_day() {
@@ -278,4 +283,70 @@ fn a_needed_block_stays_although_an_unused_one_has_the_same_prefix() {
     site.store.pass_days(2);
     assert_eq!(upkeep(&mut site.back_up(), Keep::Days(1)), "");
     site.assert_restorable();
+}
+
+/// A stopped broker with sealed segments, and a copy that is nine days old.
+fn with_old_copy() -> Site {
+    let mut site = Site::new();
+    site.ask("CREATE old segment.bytes=4096");
+    for _ in 0..3 {
+        site.put("old", 3000);
+    }
+    site.stop();
+    site.back_up();
+    site.store.pass_days(9);
+    site
+}
+
+/// Damages a record so that only reading it shows that. A second call undoes it.
+fn rot(site: &Site) {
+    flip(&site.first_log("old"), 1000, true);
+}
+
+fn run_background_check(site: &Site) {
+    let before = now_ms();
+    wait_until(|| now_ms() > before);
+    let builder = Broker::builder()
+        .directory(&site.data)
+        .config("log.verify.initial.delay.ms", "0");
+    let broker = builder.start_on("127.0.0.1:0").unwrap();
+    wait_until(|| ScrubState::read(&DiskFs, &site.data).completed_ms.is_some());
+    broker.stop().unwrap();
+}
+
+#[test]
+fn no_record_is_read_unless_a_copy_expires() {
+    let site = with_old_copy();
+    rot(&site);
+    assert_eq!(upkeep(&mut site.back_up(), Keep::Days(2)), "");
+    assert!(upkeep(&mut site.back_up(), Keep::Days(1)).contains("is damaged"));
+    assert_eq!(site.copy_numbers(), [1, 2, 3]);
+}
+
+#[test]
+fn pruning_relies_on_a_background_check_only_if_it_began_after_the_oldest_kept_copy() {
+    let site = with_old_copy();
+    site.back_up();
+    run_background_check(&site);
+    let logs = site.logs();
+    rot(&site);
+    site.store.pass_days(1);
+    assert_eq!(upkeep(&mut site.back_up(), Keep::Days(2)), "");
+    assert!(upkeep(&mut site.back_up(), Keep::Days(1)).contains("is damaged"));
+    assert_eq!(site.copy_numbers(), [2, 3, 4]);
+    assert_eq!(site.restore(None, None).unwrap().logs(), logs);
+}
+
+#[test]
+fn a_finding_of_the_background_check_stops_pruning_until_it_is_repaired() {
+    let site = with_old_copy();
+    site.back_up();
+    rot(&site);
+    run_background_check(&site);
+    let mut writer = site.back_up();
+    assert!(upkeep(&mut writer, Keep::Days(1)).contains("is damaged"));
+    assert_eq!(site.copy_numbers(), [1, 2, 3]);
+    rot(&site);
+    assert_eq!(upkeep(&mut writer, Keep::Days(1)), "");
+    assert_eq!(site.copy_numbers(), [2, 3]);
 }
