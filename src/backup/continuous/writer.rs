@@ -21,7 +21,7 @@ use super::upgrade::OldPoint;
 use super::upkeep::{DAMAGED, DAY_SECONDS, Findings, GARBAGE_MAX, Inspection, Keep};
 use super::uploader::Uploader;
 use crate::backup::objects::ObjectStore;
-use crate::backup::{Console, refusal};
+use crate::backup::{Console, activity, refusal};
 use crate::storage::data_dir::restore::RESTORE_PARTIAL;
 
 /// Without changes, a point is stored this often.
@@ -105,6 +105,7 @@ fn new_tracker(
         });
         break;
     }
+    activity::set_first_copy(tracker.old_point.is_none());
     // An interrupted first copy, or one of format 1, has left most blocks.
     uploader.set_present(blocks::list(&*uploader.store)?);
     Ok(tracker)
@@ -372,6 +373,7 @@ impl Writer {
         self.store
             .put(&point::key(&header.copy, header.number), object)?;
         if header.number == 0 {
+            activity::set_first_copy(false);
             let size = HumanBytes(header.bytes);
             (self.console.print)(&format!("stored the copy {} of {size}", header.copy));
             let mut branches = header.other_branches.clone();

@@ -64,7 +64,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "DURATION", requires = "follow", default_value = "10s", value_parser = parse_interval)]
     every: Duration,
 
-    /// Stop --follow at the end of stdin instead of at a signal; `serve --backup` uses this
+    /// Stop --follow at a byte on stdin instead of at a signal, and abandon it at the end of stdin; `serve --backup` uses this
     #[arg(long, requires = "follow")]
     supervised: bool,
 

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::backup::activity;
 use crate::cli::{say, signals};
@@ -12,8 +12,8 @@ use crate::cli::{say, signals};
 /// The longest wait without progress. It leaves time to retry a request that has timed out.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(40);
 
-/// The wait after the broker has died. systemd restarts it only when the backup has ended too.
-const ORPHAN_WAIT_MAX: Duration = Duration::from_secs(8);
+/// The longest wait for a first copy, which can take hours.
+const FIRST_COPY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -28,7 +28,8 @@ pub(super) const INTERRUPTED: &str = "a second signal has ended the backup";
 ///
 /// A terminal and systemd signal the broker and its backup together. A supervised backup must
 /// outlast the broker, so it ignores signals. The broker writes a byte to its input once it has
-/// stopped, and the end of that input means that the broker has died.
+/// stopped, and the end of that input means that the broker has died. The backup then ends at
+/// once, because someone may be about to remove the directory.
 pub(super) fn requests(is_supervised: bool) -> io::Result<Receiver<()>> {
     let mut signals = signals::catch_stops()?;
     let (sender, receiver) = mpsc::channel();
@@ -38,10 +39,10 @@ pub(super) fn requests(is_supervised: bool) -> io::Result<Receiver<()>> {
     };
     thread::spawn(move || {
         if is_supervised {
-            let _ = io::stdin().read_exact(&mut [0]);
-            begin_stop();
-            let _ = io::copy(&mut io::stdin(), &mut io::sink());
-            thread::sleep(ORPHAN_WAIT_MAX);
+            if io::stdin().read_exact(&mut [0]).is_ok() {
+                begin_stop();
+                let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            }
             give_up("the broker has ended");
         } else if wait_for_two_signals(&mut signals, &begin_stop).is_ok() {
             give_up(INTERRUPTED);
@@ -67,8 +68,15 @@ pub(super) fn wait_for_two_signals(
 /// Its output also shows the supervisor that this process is alive.
 fn watch_progress() {
     activity::note();
+    let started = Instant::now();
     loop {
         thread::sleep(REPORT_INTERVAL);
+        if activity::is_first_copy() && started.elapsed() >= FIRST_COPY_WAIT_MAX {
+            say(
+                "mini-broker: the first copy is incomplete, so nothing can be restored yet; keep this data directory, and the next start resumes the upload",
+            );
+            std::process::exit(1);
+        }
         if activity::idle_time() >= STALL_MAX {
             give_up(&format!(
                 "the backup has made no progress for {} s",
