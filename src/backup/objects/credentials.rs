@@ -207,7 +207,7 @@ impl Role {
         body: Option<&[u8]>,
     ) -> io::Result<Response> {
         let url = self.url.join(path).map_err(io::Error::other)?;
-        let response = self.client.send(method, &url, headers, body)?;
+        let response = self.client.send(method, &url, headers, body, false)?;
         if response.is_success() {
             return Ok(response);
         }

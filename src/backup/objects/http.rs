@@ -17,7 +17,8 @@ use crate::tls::{self, Pem};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest time in which no byte moves.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Socket buffers can take most of an upload at once, so its response is also given the time that the body needs at this speed.
+/// Socket buffers can take most of an upload at once, so a slow link can look like a stall. A retry
+/// is therefore also given the time that its body needs at this speed.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(15);
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -113,7 +114,11 @@ pub(super) enum Peer {
     Platform,
 }
 
-pub(super) struct Client(Agent);
+pub(super) struct Client {
+    agent: Agent,
+    /// The stall timeout for the first attempt of an upload.
+    pub(super) upload_timeout: Duration,
+}
 
 impl Client {
     pub(super) fn new(url: &Url, variables: &Variables, peer: Peer) -> io::Result<Self> {
@@ -151,7 +156,18 @@ impl Client {
             .timeout_per_read(Some(STALL_TIMEOUT))
             .timeout_per_write(Some(STALL_TIMEOUT))
             .timeout_global(Some(REQUEST_TIMEOUT));
-        Ok(Self(config.build().new_agent()))
+        Ok(Self {
+            agent: config.build().new_agent(),
+            upload_timeout: STALL_TIMEOUT,
+        })
+    }
+
+    fn stall_timeout(&self, body: &[u8], is_retry: bool) -> Duration {
+        if is_retry {
+            STALL_TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN)
+        } else {
+            self.upload_timeout
+        }
     }
 
     /// Fails only if no complete response arrives.
@@ -161,6 +177,7 @@ impl Client {
         url: &Url,
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
+        is_retry: bool,
     ) -> io::Result<Response> {
         let exchange = || -> Result<Response, ureq::Error> {
             let mut request = ureq::http::Request::builder()
@@ -171,22 +188,20 @@ impl Client {
             }
             let mut response = match body {
                 Some(body) => {
-                    let transfer =
-                        Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
-                    let timeout = Some(STALL_TIMEOUT + transfer);
+                    let timeout = Some(self.stall_timeout(body, is_retry));
                     let mut reader = Transfer::new(body);
                     let request = request
                         .header("content-length", body.len())
                         .body(SendBody::from_reader(&mut reader))?;
-                    let request = self.0.configure_request(request);
-                    self.0.run(
+                    let request = self.agent.configure_request(request);
+                    self.agent.run(
                         request
                             .timeout_per_read(timeout)
                             .timeout_per_write(timeout)
                             .build(),
                     )?
                 }
-                None => self.0.run(request.body(())?)?,
+                None => self.agent.run(request.body(())?)?,
             };
             let length = response
                 .body()

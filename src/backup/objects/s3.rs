@@ -1,5 +1,6 @@
 //! Amazon S3 and compatible stores. Only PUT, GET, DELETE and listings are used, none of them conditional.
 
+use std::cell::Cell;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -31,7 +32,7 @@ pub(super) struct S3 {
     bucket: Bucket,
     prefix: String,
     provider: Provider,
-    client: Client,
+    pub(super) client: Client,
     /// The wait before the first retry. Each later one is twice as long.
     pub(super) backoff: Duration,
     pub(super) outage_max: Duration,
@@ -88,9 +89,11 @@ impl S3 {
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
     ) -> io::Result<Response> {
+        let is_retry = Cell::new(false);
         let attempt = || {
             let url = sign(&self.provider.credentials()?);
-            self.client.send(method, &url, headers, body)
+            self.client
+                .send(method, &url, headers, body, is_retry.replace(true))
         };
         let mut result = self.retry_briefly(&attempt);
         let Some(warn) = self.warn_of_outage.get() else {

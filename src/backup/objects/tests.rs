@@ -360,3 +360,35 @@ fn a_profile_supplies_what_the_variables_lack() {
         assert!(text.contains(words) && !text.contains("hunter2"), "{text}");
     }
 }
+
+#[test]
+fn an_unanswered_upload_is_repeated_and_only_the_retry_allows_for_a_slow_link() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mock = Mock {
+        url: format!("http://{}", listener.local_addr().unwrap()),
+        requests: mpsc::channel().1,
+    };
+    let mut store = mock.with_keys();
+    store.client.upload_timeout = Duration::from_millis(50);
+    // The allowance for this size is over two minutes.
+    let mut body = vec![b'x'; 8 << 20];
+    body.push(0);
+    let upload = thread::spawn(move || store.put("blocks/a", &body));
+
+    let (mut first, _) = listener.accept().unwrap();
+    first
+        .set_read_timeout(Some(Duration::from_mins(1)))
+        .unwrap();
+    io::copy(&mut first, &mut io::sink()).expect("the client must close the connection");
+
+    let (mut retry, _) = listener.accept().unwrap();
+    BufReader::new(&retry).skip_until(0).unwrap();
+    retry
+        .set_read_timeout(Some(Duration::from_millis(500)))
+        .unwrap();
+    retry.read(&mut [0]).expect_err("the client must wait");
+    retry
+        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+        .unwrap();
+    upload.join().unwrap().unwrap();
+}
