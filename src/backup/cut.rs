@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use super::ends::{Ends, Request};
 use super::files::{Source, Version, at, if_found, is_result, list};
-use crate::broker::{BACKUP_ENDS, is_internal};
+use crate::broker::{BACKUP_ENDS, BackupChannel, is_internal};
 use crate::fs::disk::DiskFs;
 use crate::ordered::SharedSort;
+use crate::storage::data_dir::last_backup::Kind;
 use crate::storage::data_dir::restore::BACKUP_MARK;
 use crate::storage::data_dir::{
     CLEAN_SHUTDOWN, Found, JOURNAL, PROPERTIES, TOPICS, TopicFault, TopicUuid, derived_id,
@@ -31,10 +32,22 @@ use stamp::{PassStart, fingerprint};
 /// In this order, the checkpoints cannot be those of an earlier topic of the same name.
 const BEFORE_PARTITIONS: [&str; 3] = [TOPICS, CHECKPOINTS[0], CHECKPOINTS[1]];
 pub(super) const CHECKPOINTS: [&str; 2] = ["recovery-point", "log-start-offset"];
-const SKIPPED: [&str; 5] = ["LOCK", "tmp", "lost+found", BACKUP_ENDS, BACKUP_MARK];
+const SKIPPED: [&str; 6] = [
+    "LOCK",
+    "tmp",
+    "lost+found",
+    BACKUP_ENDS,
+    BackupChannel::Point.response(),
+    BACKUP_MARK,
+];
 
-/// How long each pass waits for the broker to name the ends.
-const RESPONSE_TIMEOUTS_MS: [u64; 4] = [200, 2000, 2000, 2000];
+const PASSES_MAX: usize = 4;
+
+/// How long a pass waits for the broker to name the ends.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The same for the first pass, if the broker is stopped or would not respond while it is idle.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The time for a broker that has just woken up to name the ends.
 const WAKE_TIME: Duration = Duration::from_millis(300);
@@ -111,16 +124,27 @@ pub(crate) struct Cut {
 }
 
 /// Passes the files of the data directory `root` to `target`.
-pub(crate) fn take(root: &Path, target: &mut dyn Target) -> io::Result<Cut> {
-    let mut request = Request::new(root);
+pub(crate) fn take(
+    root: &Path,
+    channel: BackupChannel,
+    target: &mut dyn Target,
+) -> io::Result<Cut> {
+    let mut request = Request::new(root, channel);
     let (mut last, mut has_responded) = (None, false);
-    for timeout in RESPONSE_TIMEOUTS_MS.map(Duration::from_millis) {
+    let expects_response =
+        root.join(Kind::Continuous.file_name()).exists() && !root.join(CLEAN_SHUTDOWN).exists();
+    for pass in 0..PASSES_MAX {
+        let timeout = if pass > 0 || expects_response {
+            RESPONSE_TIMEOUT
+        } else {
+            IDLE_TIMEOUT
+        };
         let ends = request.response(timeout);
         let start = PassStart::now(root);
         let before = ends.is_none().then(|| fingerprint(root, target, start));
         let cut = Pass::run(root, target, ends.as_ref(), start);
         let is_one_moment = match &ends {
-            Some(ends) => ends.still_hold(root),
+            Some(ends) => request.still_holds(ends),
             None => before == Some(fingerprint(root, target, start)),
         };
         let has_ends = ends.is_some();
@@ -134,8 +158,10 @@ pub(crate) fn take(root: &Path, target: &mut dyn Target) -> io::Result<Cut> {
         }
         last = Some(cut);
         has_responded |= has_ends;
-        if has_ends || request.response(WAKE_TIME).is_none() {
+        if has_ends {
             request.renew();
+        } else if request.response(WAKE_TIME).is_none() {
+            request.retry();
         }
     }
     last.transpose()?.filter(|_| !has_responded).ok_or_else(|| {

@@ -10,6 +10,7 @@ use super::cut::{self, Cut, CutFile, Role, Target};
 use super::ends::Ends;
 use super::files::{Version, at, last_segment, list, retain, set_attributes, version};
 use super::space::Reserve;
+use crate::broker::BackupChannel;
 use crate::storage::data_dir::TOPICS;
 use crate::storage::data_dir::restore::BACKUP_MARK;
 
@@ -30,7 +31,7 @@ pub(super) fn copy(
         stored: HashMap::new(),
         previous_active: HashMap::new(),
     };
-    let cut = cut::take(from, &mut directory)?;
+    let cut = cut::take(from, BackupChannel::Copy, &mut directory)?;
     if !cut.is_one_moment {
         let cause = "the broker does not respond: it is version 0.3.0 or older, short of disk space, or on another machine";
         if from.join(TOPICS).join("__transaction_state").exists() {

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::files::{Source, Version, version, version_at};
-use crate::broker::BACKUP_ENDS;
-use crate::storage::data_dir::{TOPICS, TopicUuid};
+use crate::broker::BackupChannel;
+use crate::fs::Fs;
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::TopicUuid;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -50,8 +52,8 @@ impl Ends {
     }
 
     /// `None` if the file is missing or incomplete.
-    fn read(root: &Path) -> Option<Self> {
-        let source = Source::open(&root.join(BACKUP_ENDS)).ok()?;
+    fn read(path: &Path) -> Option<Self> {
+        let source = Source::open(path).ok()?;
         let text = io::read_to_string(&source.file).ok()?;
         let mut lines = text.strip_suffix('\n')?.lines();
         lines.next_back().filter(|last| *last == "end")?;
@@ -79,16 +81,12 @@ impl Ends {
         }
         Some(ends)
     }
-
-    /// Whether the broker has left everything below these ends unchanged so far.
-    pub(crate) fn still_hold(&self, root: &Path) -> bool {
-        version_at(&root.join(BACKUP_ENDS)) == Some(self.version)
-    }
 }
 
-/// The lock that makes the broker name the ends and pause its cleanup. Backups of one directory wait for each other here.
+/// The lock that makes the broker name the ends and pause its cleanup.
 pub(crate) struct Request<'a> {
     root: &'a Path,
+    channel: BackupChannel,
     /// Without it, no broker responds.
     lock: Option<File>,
     /// A response to an earlier request.
@@ -96,9 +94,10 @@ pub(crate) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(crate) fn new(root: &'a Path) -> Self {
+    pub(crate) fn new(root: &'a Path, channel: BackupChannel) -> Self {
         let mut request = Self {
             root,
+            channel,
             lock: None,
             stale: None,
         };
@@ -109,16 +108,37 @@ impl<'a> Request<'a> {
         request
     }
 
+    fn response_path(&self) -> PathBuf {
+        self.root.join(self.channel.response())
+    }
+
     fn lock(&mut self) {
-        let dir = File::open(self.root.join(TOPICS)).ok();
-        self.lock = dir.filter(|dir| dir.lock().is_ok());
-        self.stale = version_at(&self.root.join(BACKUP_ENDS));
+        let file = File::open(self.root.join(self.channel.lock())).ok();
+        self.lock = file.filter(|file| file.lock().is_ok());
+        self.stale = version_at(&self.response_path());
+    }
+
+    /// Whether the broker has left everything below these ends unchanged so far.
+    pub(crate) fn still_holds(&self, ends: &Ends) -> bool {
+        version_at(&self.response_path()) == Some(ends.version)
+    }
+
+    /// Repeats a request that got no response, on the channel of older brokers if that is free.
+    pub(crate) fn retry(&mut self) {
+        if self.channel == BackupChannel::Point
+            && !DiskFs.is_locked(&self.root.join(BackupChannel::Copy.lock()))
+        {
+            self.lock = None;
+            *self = Self::new(self.root, BackupChannel::Copy);
+        } else {
+            self.renew();
+        }
     }
 
     pub(crate) fn renew(&mut self) {
         self.lock = None;
         // A broker that has paused removes its response when it notices the release.
-        let has_response = || self.root.join(BACKUP_ENDS).exists();
+        let has_response = || self.response_path().exists();
         let (was_paused, deadline) = (has_response(), Instant::now() + RELEASE_TIME);
         while Instant::now() < deadline && (!was_paused || has_response()) {
             thread::sleep(POLL_INTERVAL);
@@ -130,7 +150,8 @@ impl<'a> Request<'a> {
     pub(crate) fn response(&self, timeout: Duration) -> Option<Ends> {
         let deadline = Instant::now() + timeout;
         loop {
-            let ends = Ends::read(self.root).filter(|ends| Some(ends.version) != self.stale);
+            let ends =
+                Ends::read(&self.response_path()).filter(|ends| Some(ends.version) != self.stale);
             if ends.is_some() || self.lock.is_none() || Instant::now() >= deadline {
                 return ends.filter(|_| self.lock.is_some());
             }

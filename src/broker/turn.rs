@@ -274,6 +274,7 @@ impl<F: Fs> Broker<F> {
                 .get()
                 .then_some(Duration::ZERO),
             store.scrub.due,
+            store.backup.next_deadline(),
             store.snapshots.next_deadline(),
             store.removals.next_deadline(),
             store.waiters.next_deadline(),

@@ -181,6 +181,14 @@ impl Fs for DiskFs {
         }
     }
 
+    fn is_locked(&self, path: &Path) -> bool {
+        // Unlike `lock`, this needs no write access and cannot create a file.
+        fs::File::open(path).is_ok_and(|file| {
+            let lock = file.try_lock().map(|()| DiskLock { file });
+            matches!(lock, Err(TryLockError::WouldBlock))
+        })
+    }
+
     fn sync_all(&self, path: &Path) -> io::Result<()> {
         run_sync(|| sync_opened(path, |dir| sys::sync_filesystem(dir.as_fd())))
     }

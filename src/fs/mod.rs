@@ -345,7 +345,7 @@ pub trait Fs: Clone + Debug + 'static {
     /// What the system says.
     fn lock(&self, path: &Path) -> io::Result<Self::Lock>;
 
-    /// Whether another holder has locked this directory; false if that cannot be determined.
+    /// Whether another holder has locked this file or directory; false if that cannot be determined.
     fn is_locked(&self, dir: &Path) -> bool {
         // `lock` would create a file.
         self.exists(dir).unwrap_or(false)

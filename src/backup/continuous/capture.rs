@@ -13,6 +13,7 @@ use super::blocks::to_usize;
 use super::extent::checksum;
 use crate::backup::cut::{self, Cut, CutFile, Role, Stamp, Target};
 use crate::backup::files::{Version, at, if_found, log_base, version};
+use crate::broker::BackupChannel;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Found, TOPICS, TopicUuid, parse_partition_dir};
 use crate::sys;
@@ -159,7 +160,7 @@ pub(super) fn take(
         open: 0,
         open_sealed: 0,
     };
-    let cut = cut::take(root, &mut capture)?;
+    let cut = cut::take(root, BackupChannel::Point, &mut capture)?;
     if !cut.is_one_moment {
         return Err(io::Error::other(
             "the broker does not respond: it is short of disk space, overloaded, or on another machine",

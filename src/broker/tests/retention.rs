@@ -648,3 +648,30 @@ fn stale_backup_ends_are_removed_after_a_start_with_a_failed_operation() {
         }
     }
 }
+
+#[test]
+fn overlapping_backups_get_their_own_ends_and_retention_waits_for_both() {
+    for first_to_end in 0..2 {
+        let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "1000")]);
+        rig.create("a", 1, &[]);
+        let mut locks = Vec::new();
+        for path in ["/data/topics", "/data/directory-id"] {
+            rig.put("a", "x");
+            locks.push(rig.mem.lock(Path::new(path)).unwrap());
+            rig.later(second() * 100);
+        }
+        for (path, end) in [
+            ("/data/backup-ends", b" 1 0 37\nend\n"),
+            ("/data/backup-ends-point", b" 2 1 37\nend\n"),
+        ] {
+            let text = crate::fs::read_file(&rig.mem, Path::new(path), 1000).unwrap();
+            assert!(text.ends_with(end), "{}", text.escape_ascii());
+        }
+        locks.remove(first_to_end);
+        rig.later(second() * 100);
+        assert_eq!(rig.values("a"), ["x", "x"]);
+        locks.clear();
+        rig.later(second() * 100);
+        assert_eq!(rig.offsets("a"), [(0, 2, 2)]);
+    }
+}

@@ -1,7 +1,9 @@
 //! The broker's part of `mini-broker backup`, which needs no address, login or write access.
 //!
-//! A backup locks the directory `topics`. The broker then writes the ends of all logs, as they are in one turn, to the file [`BACKUP_ENDS`]. While that
-//! file exists, it changes nothing below these ends: retention, compaction and producer snapshots pause. docs/internals/format.md describes the lines.
+//! A backup takes the lock of a [`BackupChannel`]. The broker then writes the ends of all logs, as
+//! they are in one turn, to that channel's file. While such a file exists, it changes nothing below
+//! these ends: retention, compaction and producer snapshots pause. docs/internals/format.md
+//! describes the lines.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -9,11 +11,41 @@ use std::{io, mem};
 
 use crate::broker::store::Store;
 use crate::fs::{File, Fs, OpenMode};
+use crate::storage::data_dir::last_backup::Kind;
+use crate::storage::data_dir::lineage::DIRECTORY_ID;
 use crate::storage::data_dir::{JOURNAL, TOPICS, partition_dir_name};
 
 pub(crate) const BACKUP_ENDS: &str = "backup-ends";
 
-/// The shortest time between two checks of the lock. An idle broker makes none, and its files do not change.
+/// A lock, and the file with the broker's response. Backups on one channel wait for each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BackupChannel {
+    /// For a local copy, which holds the lock until it has read all files.
+    Copy,
+    /// For a point in an object store, which only opens the files. 0.7.0 does not respond here.
+    Point,
+}
+
+impl BackupChannel {
+    const ALL: [Self; 2] = [Self::Copy, Self::Point];
+
+    /// The file or directory to lock. A running broker never replaces it.
+    pub(crate) const fn lock(self) -> &'static str {
+        match self {
+            Self::Copy => TOPICS,
+            Self::Point => DIRECTORY_ID,
+        }
+    }
+
+    pub(crate) const fn response(self) -> &'static str {
+        match self {
+            Self::Copy => BACKUP_ENDS,
+            Self::Point => "backup-ends-point",
+        }
+    }
+}
+
+/// The shortest time between two checks of the locks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The longest pause, so that a backup that hangs does not fill the disk.
@@ -36,36 +68,67 @@ const OVERDUE: State = State::Paused {
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Backup {
-    state: State,
+    copy: State,
+    point: State,
     next_check: Duration,
+    /// Whether a continuous backup reports to this directory. Only then does an idle broker check
+    /// the locks: without its response, removed files would look like a deleted topic.
+    is_continuous: bool,
 }
 
 impl Backup {
-    /// When to check the lock again, if cleanup is paused.
+    /// When to check the locks again, if cleanup is paused.
     pub(in crate::broker) fn paused_until(&self) -> Option<Duration> {
-        matches!(self.state, State::Paused { .. }).then_some(self.next_check)
+        let is_paused = |state: State| matches!(state, State::Paused { .. });
+        (is_paused(self.copy) || is_paused(self.point)).then_some(self.next_check)
+    }
+
+    pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
+        self.is_continuous.then_some(self.next_check)
+    }
+
+    fn state(&mut self, channel: BackupChannel) -> &mut State {
+        match channel {
+            BackupChannel::Copy => &mut self.copy,
+            BackupChannel::Point => &mut self.point,
+        }
     }
 }
 
 impl<F: Fs> Store<F> {
-    /// Starts or ends the pause for a backup.
+    /// Starts or ends the pauses for backups.
     pub(in crate::broker) fn backup_slice(&mut self, now: Duration) {
         if now < self.backup.next_check || self.ownership.is_refused() {
             return;
         }
+        let is_first_check = self.backup.next_check.is_zero();
         self.backup.next_check = now + CHECK_INTERVAL;
+        for channel in BackupChannel::ALL {
+            *self.backup.state(channel) = self.check_backup_channel(channel, now);
+        }
+        let is_paused = self.backup.paused_until().is_some();
+        self.context.are_snapshots_paused.set(is_paused);
+        if is_first_check || self.backup.is_continuous || self.backup.point != State::Idle {
+            let result = self.settings.data_dir.join(Kind::Continuous.file_name());
+            self.backup.is_continuous = self.fs.exists(&result).unwrap_or(false);
+        }
+    }
+
+    /// Returns the channel's next state.
+    fn check_backup_channel(&mut self, channel: BackupChannel, now: Duration) -> State {
         let root = &self.settings.data_dir;
-        let is_requested = self.fs.is_locked(&root.join(TOPICS));
+        let is_requested = self.fs.is_locked(&root.join(channel.lock()));
         let has_space = || {
             let free = self.fs.free_bytes(root).unwrap_or(u64::MAX);
             free > self.settings.min_free_bytes
         };
-        self.backup.state = match self.backup.state {
+        let state = match *self.backup.state(channel) {
             State::Idle if is_requested && has_space() => {
-                let until = match self.write_backup_ends() {
+                let until = match self.write_backup_ends(channel) {
                     Ok(()) => now + PAUSE_MAX,
                     Err(error) => {
-                        log::warn!("{BACKUP_ENDS} cannot be written for a backup: {error}");
+                        let name = channel.response();
+                        log::warn!("{name} cannot be written for a backup: {error}");
                         now
                     }
                 };
@@ -73,8 +136,8 @@ impl<F: Fs> Store<F> {
                 State::Paused { until }
             }
             State::Paused { until } if !is_requested || now >= until || !has_space() => {
-                if self.remove_backup_ends() {
-                    log::debug!("retention and compaction resume");
+                if self.remove_backup_response(channel) {
+                    log::debug!("the pause for a backup has ended");
                     State::Expired
                 } else {
                     OVERDUE
@@ -82,22 +145,29 @@ impl<F: Fs> Store<F> {
             }
             unchanged => unchanged,
         };
-        if self.backup.state == State::Expired && !is_requested {
-            self.backup.state = State::Idle;
+        match state {
+            State::Expired if !is_requested => State::Idle,
+            state => state,
         }
-        let is_paused = self.backup.paused_until().is_some();
-        self.context.are_snapshots_paused.set(is_paused);
     }
 
-    /// Tells a backup that the ends no longer hold, and returns whether that succeeded. If not, cleanup is paused until a later check succeeds.
-    pub(in crate::broker) fn remove_backup_ends(&mut self) -> bool {
-        let path = self.settings.data_dir.join(BACKUP_ENDS);
+    /// Tells all backups that their ends no longer hold.
+    pub(in crate::broker) fn remove_backup_ends(&mut self) {
+        for channel in BackupChannel::ALL {
+            self.remove_backup_response(channel);
+        }
+    }
+
+    /// Returns whether the file is gone. If not, cleanup is paused until a later check removes it.
+    fn remove_backup_response(&mut self, channel: BackupChannel) -> bool {
+        let name = channel.response();
+        let path = self.settings.data_dir.join(name);
         if self.fs.exists(&path).unwrap_or(true)
             && let Err(error) = self.fs.remove_file(&path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            if mem::replace(&mut self.backup.state, OVERDUE) != OVERDUE {
-                log::warn!("cleanup is paused until {BACKUP_ENDS} can be removed: {error}");
+            if mem::replace(self.backup.state(channel), OVERDUE) != OVERDUE {
+                log::warn!("cleanup is paused until {name} can be removed: {error}");
             }
             return false;
         }
@@ -105,7 +175,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Needs no sync: a power cut also ends the backup.
-    fn write_backup_ends(&mut self) -> io::Result<()> {
+    fn write_backup_ends(&mut self, channel: BackupChannel) -> io::Result<()> {
         let mut whole: Vec<_> = self.unserved.keys().cloned().collect();
         if self.journal.is_kept() {
             whole.extend(JOURNAL.map(|file| format!("./{file}")));
@@ -133,8 +203,8 @@ impl<F: Fs> Store<F> {
             let _ = writeln!(text, "whole {name}");
         }
         text.push_str("end\n");
-        self.remove_backup_ends();
-        let path = self.settings.data_dir.join(BACKUP_ENDS);
+        self.remove_backup_response(channel);
+        let path = self.settings.data_dir.join(channel.response());
         self.fs
             .open(&path, OpenMode::CreateNew)?
             .write_all_at(text.as_bytes(), 0)

@@ -451,6 +451,7 @@ const OURS: &[&str] = &[
     SPARE,
     TMP,
     "backup-ends",
+    "backup-ends-point",
     super::last_backup::Kind::Single.file_name(),
     super::last_backup::Kind::Continuous.file_name(),
     super::last_backup::STARTED_EMPTY,

@@ -110,10 +110,12 @@ fn a_file_that_is_truncated_or_replaced_during_the_upload_is_never_stored_in_par
 #[test]
 fn cleanup_is_not_paused_during_a_request() {
     let site = Site::new();
-    let topics = site.data.join("topics");
+    let locks = ["topics", "directory-id"].map(|name| site.data.join(name));
     site.store.on_request(move |_| {
         // This would wait for ever if the round held the lock.
-        File::open(&topics).unwrap().lock().unwrap();
+        for path in &locks {
+            File::open(path).unwrap().lock().unwrap();
+        }
         Fate::Done
     });
     site.back_up();
