@@ -24,7 +24,7 @@ use crate::storage::data_dir::last_backup::Kind;
 use crate::storage::data_dir::restore::BACKUP_MARK;
 use crate::storage::data_dir::{
     CLEAN_SHUTDOWN, Found, JOURNAL, PROPERTIES, TOPICS, TopicFault, TopicUuid, derived_id,
-    parse_partition_dir, parse_properties,
+    has_no_partitions, parse_partition_dir, parse_properties,
 };
 pub(crate) use stamp::Stamp;
 use stamp::{PassStart, fingerprint};
@@ -343,10 +343,22 @@ impl<'a> Pass<'a> {
                     .keys()
                     .try_for_each(|name| self.add_tree(&path.join(name)))
             }
-            Some(found) if found.is_file() => self.add_file(path),
-            None if full.is_symlink() => Err(at(&full)(io::Error::other("dangling symbolic link"))),
+            Some(found) if found.is_file() => match self.add_file(path) {
+                Err(_) if self.is_hidden_stray(path) && fs::File::open(&full).is_err() => Ok(()),
+                result => result,
+            },
+            None if full.is_symlink() && !self.is_hidden_stray(path) => {
+                Err(at(&full)(io::Error::other("dangling symbolic link")))
+            }
             _ => Ok(()),
         }
+    }
+
+    /// Editors leave hidden files that are private, or links to nowhere. Of the broker's files, only
+    /// those of a topic can be hidden.
+    fn is_hidden_stray(&self, path: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with('.') && has_no_partitions(&DiskFs, self.root, &name)
     }
 
     fn add_file(&mut self, path: &Path) -> io::Result<()> {

@@ -10,6 +10,7 @@ use crate::broker::configs::{Defaults, Overrides};
 use crate::dump::Error;
 use crate::dump::directory::problem::{Loss, Problem, Remedy};
 use crate::dump::directory::{self, Filter, Finding, Sink, Totals, What};
+use crate::fs::Fs;
 use crate::fs::disk::{DiskFile, DiskFs};
 use crate::storage::data_dir::lineage::{DIRECTORY_ID, Lineage};
 use crate::storage::data_dir::settings::{STARTUP_SETTINGS, StoredSettings};
@@ -18,6 +19,7 @@ use crate::storage::data_dir::{
 };
 use crate::storage::journal::{Contents, DAMAGED};
 use crate::storage::recovery::copy::{Checked, check_records};
+use crate::text::printable;
 
 /// Waits for a running broker to finish a write.
 pub(super) fn pause() {
@@ -62,8 +64,18 @@ impl<'a> Check<'a> {
             warn,
             filter,
         } = *self;
+        let mut warnings = 0;
+        let mut report = |problem: Problem| {
+            if problem.remedy != Remedy::Optional {
+                return sink(problem);
+            }
+            warnings += 1;
+            warn(&warning(&problem.finding));
+            Ok(())
+        };
         let mut totals =
-            directory::find_problems(&DiskFs, root, &config_faults, &pause, filter, sink)?;
+            directory::find_problems(&DiskFs, root, &config_faults, &pause, filter, &mut report)?;
+        totals.damaged -= warnings;
         for problem in settings_and_journal(root, warn) {
             totals.damaged += 1;
             sink(problem)?;
@@ -81,23 +93,49 @@ impl<'a> Check<'a> {
     }
 }
 
-/// The problems of the files that `dump` does not interpret.
-fn settings_and_journal(root: &Path, warn: fn(&str)) -> Vec<Problem> {
-    let lineage = Lineage::read(&DiskFs, root).map_err(|error| {
+fn warning(finding: &Finding) -> String {
+    let text = format!("{}: {}", finding.file, finding.what.error_text());
+    String::from_utf8_lossy(&printable(text.as_bytes())).into_owned()
+}
+
+/// The findings outside the logs and the journal for which a restore refuses a directory.
+pub(super) fn damaged_metadata<F: Fs>(
+    fs: &F,
+    root: &Path,
+    warn: fn(&str),
+) -> io::Result<Vec<Finding>> {
+    let mut problems = settings(fs, root);
+    let mut collect = |problem: Problem| {
+        problems.push(problem);
+        Ok(())
+    };
+    directory::find_file_problems(fs, root, &config_faults, &mut collect)
+        .map_err(io::Error::other)?;
+    let mut findings = Vec::new();
+    for Problem { finding, remedy } in problems {
+        match remedy {
+            Remedy::Optional => warn(&warning(&finding)),
+            Remedy::Rebuild(_) => {}
+            Remedy::Patch(_) | Remedy::Manual => findings.push(finding),
+        }
+    }
+    Ok(findings)
+}
+
+fn settings<F: Fs>(fs: &F, root: &Path) -> Vec<Problem> {
+    let lineage = Lineage::read(fs, root).map_err(|error| {
         format!(
             "{error}; take the file from the newest backup, or the next startup draws a new id, \
              and earlier backups count as those of another directory"
         )
     });
-    let journal = note_journal(root, warn);
     let faults = [
         (
             DEFAULTS,
-            Defaults::load(&DiskFs, root, Overrides::default()).err(),
+            Defaults::load(fs, root, Overrides::default()).err(),
         ),
-        (STARTUP_SETTINGS, StoredSettings::read(&DiskFs, root).err()),
+        (STARTUP_SETTINGS, StoredSettings::read(fs, root).err()),
         (DIRECTORY_ID, lineage.err()),
-        ("journal", journal.as_ref().err().map(ToString::to_string)),
     ];
     let mut problems = Vec::new();
     for (file, fault) in faults {
@@ -107,10 +145,18 @@ fn settings_and_journal(root: &Path, warn: fn(&str)) -> Vec<Problem> {
             problems.push(Problem::of_file(file, message, Remedy::Manual));
         }
     }
-    if matches!(journal, Ok(true)) {
-        let remedy = Remedy::Patch(Loss::Unknown);
-        problems.push(Problem::of_file("journal", DAMAGED.to_owned(), remedy));
-    }
+    problems
+}
+
+/// The problems of the files that `dump` does not interpret.
+fn settings_and_journal(root: &Path, warn: fn(&str)) -> Vec<Problem> {
+    let mut problems = settings(&DiskFs, root);
+    let (message, remedy) = match note_journal(root, warn) {
+        Ok(false) => return problems,
+        Ok(true) => (DAMAGED.to_owned(), Remedy::Patch(Loss::Unknown)),
+        Err(error) => (error.to_string(), Remedy::Manual),
+    };
+    problems.push(Problem::of_file("journal", message, remedy));
     problems
 }
 

@@ -15,8 +15,8 @@ use crate::auth::Policy;
 use crate::fs::{DirEntry, Fs, may_be_transient};
 use crate::storage::data_dir::{
     FORMAT_4, Found, LEADER_EPOCHS, LeaderEpochs, Offsets, PropertiesFault, SECURITY, TopicFault,
-    TopicFile, is_topic_name, parse_partition_dir, parse_properties, partition_dir_name,
-    read_checkpoint, read_text, security,
+    TopicFile, has_no_partitions, is_topic_name, parse_partition_dir, parse_properties,
+    partition_dir_name, read_checkpoint, read_text, security,
 };
 use crate::storage::names::{FileKind, file_kind};
 
@@ -142,7 +142,17 @@ pub fn check_files<F: Fs>(
     sink: &mut dyn FnMut(&Finding) -> Result<(), Error>,
 ) -> Result<u64, Error> {
     let mut sink = |problem: Problem| sink(&problem.finding);
-    let check = Check::files(fs, root, config_faults, &|| {}, &mut sink)?;
+    find_file_problems(fs, root, config_faults, &mut sink)
+}
+
+/// As [`check_files`], with the remedy of each finding.
+pub(crate) fn find_file_problems<F: Fs>(
+    fs: &F,
+    root: &Path,
+    config_faults: ConfigFaults<'_>,
+    sink: Sink<'_>,
+) -> Result<u64, Error> {
+    let check = Check::files(fs, root, config_faults, &|| {}, sink)?;
     Ok(check.totals.damaged)
 }
 
@@ -307,7 +317,7 @@ impl<'c, F: Fs> Check<'c, F> {
             .collect();
         names.order_by(Ord::cmp);
         for name in names {
-            let faults = match self.topic(&name)? {
+            let (faults, remedy) = match self.topic(&name)? {
                 Ok(None) => continue,
                 Ok(Some(found)) => {
                     let faults = match &found {
@@ -315,11 +325,16 @@ impl<'c, F: Fs> Check<'c, F> {
                         Found::Deleted(..) => Vec::new(),
                     };
                     self.topics.insert(name.clone(), found);
-                    faults
+                    (faults, Remedy::Optional)
                 }
-                Err(fault) => vec![format!(
-                    "{fault}; the topic is not served until this is repaired"
-                )],
+                Err(_) if has_no_partitions(self.fs, self.root, &name) => {
+                    let fault = "it is not a topic and is ignored".to_owned();
+                    (vec![fault], Remedy::Optional)
+                }
+                Err(fault) => {
+                    let fault = format!("{fault}; the topic is not served until this is repaired");
+                    (vec![fault], Remedy::Manual)
+                }
             };
             for fault in faults {
                 let file = format!("topics/{name}");
@@ -327,7 +342,7 @@ impl<'c, F: Fs> Check<'c, F> {
                     Some((&name, None)),
                     &file,
                     What::File(fault),
-                    Remedy::Manual,
+                    remedy.clone(),
                 )?;
             }
         }

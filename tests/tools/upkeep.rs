@@ -255,6 +255,8 @@ fn what_only_a_person_can_mend_is_named_and_left_alone() {
         build(&data);
         let path = data.to_str().unwrap();
         fs::write(data.join(file), text).unwrap();
+        // An invalid setting is only a warning.
+        let names_line = text.starts_with(b"partitions=1");
         for command in [
             &["verify", path][..],
             &["repair", path],
@@ -262,7 +264,7 @@ fn what_only_a_person_can_mend_is_named_and_left_alone() {
         ] {
             let (code, said) = code_and_text(&tool(command));
             assert!(
-                code == 1 && said.contains(file),
+                code == i32::from(!names_line) && said.contains(file),
                 "{command:?} {text:?}: {said}"
             );
         }
@@ -273,7 +275,6 @@ fn what_only_a_person_can_mend_is_named_and_left_alone() {
         );
         let (code, said) = code_and_text(&tool(&["retention", path, "--dry-run"]));
         assert_eq!(code, 0, "{said}");
-        let names_line = text.starts_with(b"partitions=1");
         assert_eq!(
             said.contains("only TRIM and DELETE delete"),
             names_line,

@@ -5,9 +5,10 @@ use std::io;
 
 use super::blocks::{self, Block, Sha256, if_usable};
 use super::catalog::{Catalog, DatedCopy};
+use super::damage;
 use super::extent::{Extent, Source, read_list};
 use super::manifest::Manifest;
-use super::point::exact_time;
+use super::point::{Header, exact_time};
 use super::snapshot::{Limit, Snapshot};
 use crate::backup::files::{is_index, log_base};
 use crate::backup::objects::ObjectStore;
@@ -96,7 +97,7 @@ impl<'a> Advisor<'a> {
                 self.update(&mut incomplete, &snapshot.manifest, path)?;
             }
             // An old block is missing from days of points, which are not worth reading.
-            if usable.note(snapshot.header.time_ms, &incomplete) || limit.number == copy.last() {
+            if usable.note(&snapshot.header, &incomplete) || limit.number == copy.last() {
                 if_usable(snapshot.advance(copy, limit, &mut |point, manifest| {
                     for path in point
                         .changed
@@ -106,7 +107,7 @@ impl<'a> Advisor<'a> {
                     {
                         self.update(&mut incomplete, manifest, path)?;
                     }
-                    usable.note(point.header.time_ms, &incomplete);
+                    usable.note(&point.header, &incomplete);
                     Ok(())
                 }))?;
             }
@@ -167,9 +168,9 @@ struct UsableTimes {
 
 impl UsableTimes {
     /// Returns whether this point is better than the known ones.
-    fn note(&mut self, time_ms: i64, incomplete: &HashSet<String>) -> bool {
-        let before = *self;
-        if incomplete.is_empty() {
+    fn note(&mut self, header: &Header, incomplete: &HashSet<String>) -> bool {
+        let (before, time_ms) = (*self, header.time_ms);
+        if incomplete.is_empty() && damage::is_intact(header) {
             self.intact_ms = self.intact_ms.max(Some(time_ms));
         }
         if incomplete.iter().all(|file| is_repairable(file)) {

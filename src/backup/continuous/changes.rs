@@ -11,6 +11,7 @@ use indicatif::ProgressBar;
 use super::blocks::{BLOCK_BYTES, Sha256, if_usable};
 use super::capture::{self, Files, modified_ns};
 use super::compaction::{self, Deferred};
+use super::damage::IS_OFFLINE;
 use super::entry::Entry;
 use super::gaps::Gaps;
 use super::manifest::{Manifest, top_directory};
@@ -22,8 +23,9 @@ use super::upgrade::OldPoint;
 use super::uploader::{Priority, Uploader};
 use crate::backup::cut::{self, Cut, Stamp};
 use crate::backup::files::{Version, at, log_base, version, version_at};
+use crate::backup::verify::damaged_metadata;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::{JOURNAL, LeaderEpochs, cleaned_end};
+use crate::storage::data_dir::{JOURNAL, LeaderEpochs, TOPICS, cleaned_end};
 
 /// The inline bytes of one point.
 const INLINE_BYTES_MAX: u64 = if cfg!(test) { 500 } else { 64 << 10 };
@@ -63,6 +65,8 @@ pub(super) struct Tracker {
     /// A topic or partition that the broker named as offline, and the leader epoch of that time.
     offline: Option<(String, i32)>,
     pub(super) gaps: Gaps,
+    /// A file outside the logs for which a restore would refuse the latest point.
+    damaged_file: Option<String>,
     /// Names a damaged or offline part of the latest cut.
     pub(super) damage: Option<String>,
 }
@@ -360,6 +364,12 @@ impl Tracker {
             self.manifest.apply(&point)?;
         }
         (self.stamps, self.missing) = (stamps, HashSet::new());
+        if !self.has_accepted || self.damaged_file.is_some() || changes_metadata(&point) {
+            // One check can fall between two steps of the broker.
+            self.damaged_file = self
+                .find_damaged_file()
+                .and_then(|_| self.find_damaged_file());
+        }
         (self.is_restored, self.has_accepted) = (false, true);
         self.old_point = None;
         self.gaps.update(&self.root, &self.manifest, &point);
@@ -367,18 +377,29 @@ impl Tracker {
         Ok(point)
     }
 
-    fn find_damage(&self) -> Option<String> {
-        let damaged = self
-            .manifest
-            .entries
-            .iter()
-            .find(|(_, entry)| entry.is_damaged());
-        match (damaged, &self.offline) {
-            (Some((path, _)), _) => Some(format!("{path} is damaged")),
-            (None, Some((name, _))) => {
-                Some(format!("{} is offline", name.trim_start_matches("./")))
-            }
-            (None, None) => self.gaps.describe(),
-        }
+    fn find_damaged_file(&self) -> Option<String> {
+        let findings = damaged_metadata(&DiskFs, &self.root, |_| {}).ok()?;
+        findings.into_iter().next().map(|finding| finding.file)
     }
+
+    /// The most serious damage, since a header names only one.
+    fn find_damage(&self) -> Option<String> {
+        let mut entries = self.manifest.entries.iter();
+        let log = entries.find_map(|(path, entry)| entry.is_damaged().then_some(path));
+        let describe = |path: &String| format!("{path} is damaged");
+        log.map(describe)
+            .or_else(|| self.gaps.describe())
+            .or_else(|| self.damaged_file.as_ref().map(describe))
+            .or_else(|| {
+                let (name, _) = self.offline.as_ref()?;
+                Some(format!("{} {IS_OFFLINE}", name.trim_start_matches("./")))
+            })
+    }
+}
+
+/// Whether a point changes anything but the files in partition directories.
+fn changes_metadata(point: &Point) -> bool {
+    let changed = point.changed.iter().map(|change| &change.path);
+    let mut paths = changed.chain(&point.removed);
+    paths.any(|path| top_directory(path).is_none_or(|dir| dir == TOPICS))
 }

@@ -1,6 +1,6 @@
 //! Restores a point. If that is unusable, it names another one, but never chooses it by itself.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::io;
 use std::path::Path;
@@ -8,6 +8,7 @@ use std::path::Path;
 use super::advice::{Advisor, is_repairable};
 use super::blocks::{Sha256, is_unusable};
 use super::catalog::{Catalog, DatedCopy};
+use super::damage;
 use super::fallback;
 use super::identity::State;
 use super::point::Header;
@@ -33,8 +34,10 @@ pub(crate) fn restore(
         at_ms: selection.at_ms.unwrap_or(i64::MAX),
         is_chosen: selection.at_ms.is_some() || selection.copy.is_some(),
         bad_blocks: RefCell::default(),
+        has_loss: Cell::new(false),
     };
     let damaged = target.run(&mut |dir| download.write_to(dir, target))?;
+    let damaged = damaged.max(download.has_loss.get().into());
     Ok(damaged.max(download.bad_blocks.into_inner().len() as u64))
 }
 
@@ -46,6 +49,7 @@ struct Download<'a> {
     /// Whether the user chose the point, and so gives up all later ones.
     is_chosen: bool,
     bad_blocks: RefCell<HashSet<Sha256>>,
+    has_loss: Cell<bool>,
 }
 
 impl Download<'_> {
@@ -90,6 +94,8 @@ impl Download<'_> {
             ));
         }
         snapshot.advance(self.copy, limit, &mut |_, _| Ok(()))?;
+        self.has_loss
+            .set(damage::accept_loss(&snapshot.header, target)?);
         snapshot.expand()?;
         let holes = replay::write_files(self.store, dir, &snapshot.manifest)?;
         let first_reason = holes.first().map(|hole| hole.reason.clone());

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::path::Path;
 
+use super::damage::{LACKS_RECORDS, WAS_REMOVED};
 use super::entry::LogState;
 use super::manifest::{Manifest, top_directory};
 use super::point::Point;
@@ -154,11 +155,11 @@ impl Gaps {
 
     pub(super) fn describe(&self) -> Option<String> {
         if let Some((dir, offset)) = self.missing.iter().min() {
-            return Some(format!("{dir} lacks records from offset {offset}"));
+            return Some(format!("{dir} {LACKS_RECORDS} {offset}"));
         }
         let path = self.vanished.first()?.split(' ').next()?;
         Some(format!(
-            "{path} was removed, but not by the broker (an earlier copy has its records; to accept the loss, delete `{REMOVED_SEGMENTS}` in the data directory)"
+            "{path} {WAS_REMOVED} (an earlier copy has its records; to accept the loss, delete `{REMOVED_SEGMENTS}` in the data directory)"
         ))
     }
 }

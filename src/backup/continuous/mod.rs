@@ -9,6 +9,7 @@ mod catalog;
 mod changes;
 mod checkpoint;
 mod compaction;
+mod damage;
 mod download;
 mod encoding;
 mod entry;

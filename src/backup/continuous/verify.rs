@@ -1,17 +1,27 @@
 //! Downloads and checks every object that the newest point needs, without keeping any.
 
 use std::io;
+use std::path::Path;
 
-use super::blocks::{BLOCK_BYTES, Block, is_unusable, to_usize};
+use super::blocks::{BLOCK_BYTES, Block, if_usable, is_unusable, to_usize};
 use super::catalog::Catalog;
+use super::damage;
+use super::manifest::top_directory;
 use super::parallel::{self, DOWNLOADS};
 use super::point::COPIES;
 use super::progress;
 use super::snapshot::Snapshot;
+use crate::backup::files::kind;
 use crate::backup::objects::ObjectStore;
+use crate::backup::verify::damaged_metadata;
 use crate::dump::directory::{Finding, What};
+use crate::fs::mem::MemFs;
+use crate::fs::{File, Fs, OpenMode};
 use crate::ordered::SharedSort;
-use crate::storage::data_dir::parse_partition_dir;
+use crate::storage::data_dir::{TEXT_BYTES_MAX, TOPICS, parse_partition_dir};
+use crate::storage::journal::{self, Contents};
+use crate::storage::names::FileKind;
+use crate::storage::recovery::repair::survey;
 
 /// Each download also holds the compressed form of its block.
 const IN_FLIGHT_BYTES_MAX: u64 = 4 * BLOCK_BYTES;
@@ -45,12 +55,26 @@ pub(crate) fn verify(
         let text = format!("{error}; a restore reads the earlier points instead");
         result.findings.push(finding(COPIES, text));
     }
+    let has_damaged_log = snapshot
+        .manifest
+        .entries
+        .values()
+        .any(|entry| entry.is_damaged());
     if let Some(damage) = &snapshot.header.damage {
         let text = format!(
-            "the point was stored with damage: {damage}; run `mini-broker verify` on the data directory"
+            "the point was stored with damage: {}; run `mini-broker verify` on the data directory",
+            damage.escape_debug()
         );
-        result.findings.push(finding(COPIES, text));
+        if has_damaged_log || damage::loss(&snapshot.header).is_some() {
+            result.findings.push(finding(COPIES, text));
+        } else {
+            // The stored metadata decides, as in a restore.
+            warn(&text);
+        }
     }
+    // The check of the blocks reports an unusable one.
+    let findings = if_usable(check_metadata(&snapshot, warn))?;
+    result.findings.extend(findings.into_iter().flatten());
     let mut blocks = snapshot.blocks()?;
     blocks.order_by_key(|(block, _)| block.bytes);
     result.blocks = blocks.len();
@@ -67,6 +91,49 @@ pub(crate) fn verify(
         result.findings.extend(findings.into_iter().flatten());
     }
     Ok(result)
+}
+
+/// Runs a restore's checks of everything but the records, on a copy in memory.
+fn check_metadata(snapshot: &Snapshot<'_>, warn: fn(&str)) -> io::Result<Vec<Finding>> {
+    let root = Path::new("/backup");
+    let fs = load_metadata(snapshot, root)?;
+    let mut findings = damaged_metadata(&fs, root, warn)?;
+    if Contents::read(&fs, root)
+        .map_err(io::Error::other)?
+        .has_synced_damage()
+    {
+        findings.push(finding("journal", journal::DAMAGED.to_owned()));
+    }
+    for dir in snapshot.manifest.entries.keys() {
+        if parse_partition_dir(dir).is_some()
+            && let Some(name) = survey(&fs, &root.join(dir)).unwrap_or_default().unclear
+        {
+            let text = "this list of the segments that compaction was replacing is damaged";
+            findings.push(finding(&format!("{dir}/{name}"), text.to_owned()));
+        }
+    }
+    Ok(findings)
+}
+
+/// Any other file gets one byte, unless it is empty.
+fn load_metadata(snapshot: &Snapshot<'_>, root: &Path) -> io::Result<MemFs> {
+    let fs = MemFs::new();
+    fs.create_dir(root)?;
+    for (path, entry) in &snapshot.manifest.entries {
+        if entry.is_directory {
+            fs.create_dir(&root.join(path))?;
+            continue;
+        }
+        let file = fs.open(&root.join(path), OpenMode::CreateNew)?;
+        let is_metadata = top_directory(path).is_none_or(|dir| dir == TOPICS)
+            || matches!(kind(path), FileKind::Replace(_));
+        if is_metadata && to_usize(entry.length) <= TEXT_BYTES_MAX {
+            file.write_all_at(&snapshot.read(path, 0..entry.length)?, 0)?;
+        } else {
+            file.set_len(entry.length.min(1))?;
+        }
+    }
+    Ok(fs)
 }
 
 /// How many blocks of about this size are downloaded at once.

@@ -85,7 +85,7 @@ impl<'a> Partition<'a> {
         let mut needs_plan = false;
         for problem in self.problems {
             match &problem.remedy {
-                Remedy::Manual => {}
+                Remedy::Manual | Remedy::Optional => {}
                 Remedy::Patch(Loss::Start(lost)) => {
                     report.line(&format!(
                         "{} has no segments for {}: its start {was} moved to {}",

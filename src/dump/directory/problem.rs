@@ -20,6 +20,8 @@ pub(crate) enum Remedy {
     Patch(Loss),
     /// An older or rebuilt file could revive users or delete records, so a person must decide.
     Manual,
+    /// A stray file or setting. The broker serves all records despite it, so it is only a warning.
+    Optional,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,7 +80,7 @@ impl Problem {
     pub(crate) fn loss(&self) -> Option<&Loss> {
         match &self.remedy {
             Remedy::Patch(loss) => Some(loss),
-            Remedy::Rebuild(_) | Remedy::Manual => None,
+            Remedy::Rebuild(_) | Remedy::Manual | Remedy::Optional => None,
         }
     }
 }

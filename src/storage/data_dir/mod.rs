@@ -58,6 +58,7 @@ pub use cleaned::{cleaned_end, may_have_gaps};
 pub use deletion::{BIG_BYTES, Deletion, shortened};
 pub(crate) use leader_epochs::{EpochHistory, LeaderEpochs};
 pub use topic_file::{Found, TopicFault, TopicFile, TopicUuid, derived_id, topics_of};
+pub(crate) use topic_files::has_no_partitions;
 pub use topic_files::{CreateError, Loaded};
 
 /// The format of a new data directory.

@@ -15,7 +15,10 @@ use crate::storage::names::{FileKind, entry_kind};
 use super::checkpoints::{RECOVERY_POINT, SPARE, TMP, remove_if_there};
 use super::deletion::Deletion;
 use super::topic_file::{Found, TopicFile};
-use super::{DataDir, TOPICS, exists, is_topic_name, parse_partition_dir, partition_dir_name};
+use super::{
+    DataDir, TOPICS, exists, is_topic_name, parse_partition_dir, partition_dir_name,
+    read_checkpoint,
+};
 use crate::ordered::SharedSort;
 
 /// What a start found.
@@ -209,6 +212,10 @@ impl<F: Fs> DataDir<F> {
         };
         let reason = match Found::read(&self.fs, &path, name) {
             Ok(Ok(found)) => return Ok(found),
+            Ok(Err(_)) if has_no_partitions(&self.fs, &self.root, name) => {
+                log::warn!("{} is not a topic and is ignored", path.display());
+                return Ok(None);
+            }
             Ok(Err(fault)) => format!("{} is damaged: {fault}", path.display()),
             Err(error) if is_out_of_descriptors(&error) => {
                 return Err(Error::io("read", &path)(error));
@@ -416,6 +423,24 @@ impl<F: Fs> DataDir<F> {
     pub(super) fn sync(&self, dir: &Path) -> Result<(), Error> {
         self.fs.sync_dir(dir).map_err(Error::io("fsync", dir))
     }
+}
+
+/// Whether no partition directory or recovery point belongs to this name in `topics/`. An invalid
+/// file is then a stray one, such as an editor's swap file, and not that of a damaged topic.
+pub(crate) fn has_no_partitions<F: Fs>(fs: &F, root: &Path, name: &str) -> bool {
+    let is_partition = |entry: &DirEntry| {
+        let partition = entry.name.to_str().and_then(parse_partition_dir);
+        partition.is_some_and(|(topic, _)| topic == name)
+    };
+    // The first check saves a listing for each damaged topic.
+    matches!(
+        fs.exists(&root.join(partition_dir_name(name, 0))),
+        Ok(false)
+    ) && fs
+        .read_dir(root)
+        .is_ok_and(|entries| !entries.iter().any(is_partition))
+        && read_checkpoint(fs, &root.join(RECOVERY_POINT))
+            .is_ok_and(|points| !points.contains_key(name))
 }
 
 /// The name that a file system found instead of one that is not there, because it does not tell upper from lower case.

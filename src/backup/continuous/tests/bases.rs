@@ -274,11 +274,12 @@ fn a_removed_middle_segment_is_reported_across_restarts_and_restores_until_it_is
         site.store.pass_days(2);
         let warning = upkeep(&mut site.back_up(), Keep::Days(1));
         assert!(warning.contains("2.log was removed"), "{warning}");
-        let restored = site.restore(None, None).unwrap();
+        assert!(site.restore(None, None).is_err());
+        let restored = site.restore_with_damage();
         assert!(restored.data.join("removed-segments").exists());
     }
     assert_eq!(site.copy_numbers(), [1, 2, 3, 4]);
-    let mut restored = site.restore(None, None).unwrap();
+    let mut restored = site.restore_with_damage();
     restored.start();
     restored.stop();
     let mut writer = restored.back_up();

@@ -198,19 +198,22 @@ impl Site {
     }
 
     pub(super) fn restore(&self, copy: Option<&str>, at_ms: Option<i64>) -> io::Result<Self> {
+        self.restore_with(Selection { copy, at_ms }, false)
+    }
+
+    pub(super) fn restore_with_damage(&self) -> Self {
+        self.restore_with(Selection::default(), true).unwrap()
+    }
+
+    fn restore_with(&self, selection: Selection<'_>, allow_damage: bool) -> io::Result<Self> {
         let site = Self::empty(&self.store);
         let target = Restore {
             dir: &site.data,
-            allow_damage: false,
+            allow_damage,
             is_at_startup: false,
             console: CONSOLE,
         };
-        let result = restore(
-            &*self.store,
-            &self.catalog(),
-            Selection { copy, at_ms },
-            &target,
-        );
+        let result = restore(&*self.store, &self.catalog(), selection, &target);
         assert_eq!(site.data.exists(), result.is_ok());
         result.map(|_| site)
     }
