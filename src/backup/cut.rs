@@ -121,6 +121,8 @@ pub(crate) struct Cut {
     pub(crate) stamps: HashMap<PathBuf, Stamp>,
     /// False if files kept changing and no broker responded. Each partition is then from a moment of its own.
     pub(crate) is_one_moment: bool,
+    /// The files of topics that the broker still serves, but that someone has removed.
+    pub(crate) vanished: Vec<String>,
 }
 
 /// Passes the files of the data directory `root` to `target`.
@@ -154,7 +156,9 @@ pub(crate) fn take(
             ..cut
         });
         if is_one_moment {
-            return cut;
+            let mut cut = cut?;
+            cut.vanished = vanished_topics(root, &cut, &mut request);
+            return Ok(cut);
         }
         last = Some(cut);
         has_responded |= has_ends;
@@ -169,6 +173,22 @@ pub(crate) fn take(
             "the broker ended each pause for the copy early, because it restarted, ran short of disk space or had waited for 15 minutes; stop it, or copy to a faster disk",
         )
     })
+}
+
+/// A topic that was deleted during the cut has no file either, but the next response omits it.
+fn vanished_topics(root: &Path, cut: &Cut, request: &mut Request<'_>) -> Vec<String> {
+    let file = |topic: &str| format!("{TOPICS}/{topic}");
+    let mut missing: Vec<_> = cut.ends.iter().flat_map(|ends| &ends.topics).collect();
+    missing.retain(|(name, _)| matches!(root.join(file(name)).try_exists(), Ok(false)));
+    if !missing.is_empty() {
+        request.renew();
+        let served = request
+            .response(RESPONSE_TIMEOUT)
+            .unwrap_or_default()
+            .topics;
+        missing.retain(|(name, topic)| served.get(*name).is_some_and(|now| now.id == topic.id));
+    }
+    missing.iter().map(|(name, _)| file(name)).collect()
 }
 
 type TopicState = Result<Option<Found>, TopicFault>;
@@ -256,6 +276,7 @@ impl<'a> Pass<'a> {
             unlisted: pass.unlisted,
             stamps: pass.stamps,
             is_one_moment: false,
+            vanished: Vec::new(),
         })
     }
 

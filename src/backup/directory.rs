@@ -32,6 +32,11 @@ pub(super) fn copy(
         previous_active: HashMap::new(),
     };
     let cut = cut::take(from, BackupChannel::Copy, &mut directory)?;
+    if let Some(file) = cut.vanished.first() {
+        return Err(io::Error::other(format!(
+            "{file} was removed, but not by the broker; put the topic's files back, or delete the topic"
+        )));
+    }
     if !cut.is_one_moment {
         let cause = "the broker does not respond: it is version 0.3.0 or older, short of disk space, or on another machine";
         if from.join(TOPICS).join("__transaction_state").exists() {

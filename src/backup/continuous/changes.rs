@@ -21,11 +21,17 @@ use super::progress;
 use super::scan::{Changed, Scanner};
 use super::upgrade::OldPoint;
 use super::uploader::{Priority, Uploader};
-use crate::backup::cut::{self, Cut, Stamp};
+use crate::backup::cut::{self, CHECKPOINTS, Cut, Stamp};
 use crate::backup::files::{Version, at, log_base, version, version_at};
+use crate::backup::refusal;
 use crate::backup::verify::damaged_metadata;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::{JOURNAL, LeaderEpochs, TOPICS, cleaned_end};
+use crate::storage::data_dir::lineage::DIRECTORY_ID;
+use crate::storage::data_dir::restore::RESTORED;
+use crate::storage::data_dir::settings::STARTUP_SETTINGS;
+use crate::storage::data_dir::{
+    DEFAULTS, JOURNAL, LEADER_EPOCHS, LeaderEpochs, TOPICS, cleaned_end,
+};
 
 /// The inline bytes of one point.
 const INLINE_BYTES_MAX: u64 = if cfg!(test) { 500 } else { 64 << 10 };
@@ -39,6 +45,9 @@ pub(super) struct Changes {
     pub(super) point: Point,
     stamps: HashMap<PathBuf, Stamp>,
     deferred: Deferred,
+    /// See [`Cut::vanished`].
+    vanished: Vec<String>,
+    epoch: i32,
 }
 
 /// Follows the files of a data directory across points and copies.
@@ -49,7 +58,8 @@ pub(super) struct Tracker {
     pub(super) manifest: Manifest,
     /// Stands in for the manifest until the first point after an upgrade.
     pub(super) old_point: Option<OldPoint>,
-    has_accepted: bool,
+    /// The leader epoch of the latest point of this process.
+    accepted_epoch: Option<i32>,
     /// See [`Scanner`] for these two.
     is_restored: bool,
     missing: HashSet<Sha256>,
@@ -151,6 +161,7 @@ impl Tracker {
         let needs_journal = self.first_journal == journal_versions(&self.root);
         let is_stored = |path: &Path, version, length| self.is_stored(path, version, length, epoch);
         let (mut cut, files) = capture::take(&self.root, needs_journal, &self.stamps, &is_stored)?;
+        self.check_identity_files()?;
         uploader.set_storing_point(true);
         self.offline = match &cut.ends {
             Some(ends) => ends.whole.iter().next().map(|name| (name.clone(), epoch)),
@@ -188,12 +199,43 @@ impl Tracker {
         for dir in deferred.0.keys() {
             cut.stamps.remove(Path::new(dir));
         }
-        let point = self.compare(&cut, &deferred)?;
+        let mut point = self.compare(&cut, &deferred)?;
+        // Removing a damaged file is a repair.
+        if self.accepted_epoch == Some(epoch) && self.damaged_file.is_none() {
+            point.removed.retain(|path| !self.is_still_in_force(path));
+        }
         Ok(Some(Changes {
             point,
             stamps: cut.stamps,
             deferred,
+            vanished: cut.vanished,
+            epoch,
         }))
+    }
+
+    /// Whether the stored version of a file stays if it vanishes. The broker never removes these,
+    /// and applies them until it restarts.
+    fn is_still_in_force(&self, path: &str) -> bool {
+        ([DEFAULTS, STARTUP_SETTINGS, RESTORED].contains(&path) || CHECKPOINTS.contains(&path))
+            && self
+                .known(path)
+                .is_some_and(|entry| !entry.names_any(&self.missing))
+    }
+
+    /// Without these files, the directory would pass for another one or for an old snapshot.
+    pub(super) fn check_identity_files(&self) -> io::Result<()> {
+        let has_vanished =
+            |name: &&str| self.known(name).is_some() && !self.root.join(name).exists();
+        match [TOPICS, DIRECTORY_ID, LEADER_EPOCHS]
+            .into_iter()
+            .find(has_vanished)
+        {
+            Some(name) if self.accepted_epoch.is_some() => Err(refusal(
+                &self.root.join(name),
+                "has vanished, so no further point is stored; put it back, for example from a restore into another directory",
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn changed_files(
@@ -269,7 +311,7 @@ impl Tracker {
         };
         // Only the first round of a process shows its progress.
         let entries = scanner.store(&files, packer, &|action, total| {
-            if self.has_accepted {
+            if self.accepted_epoch.is_some() {
                 ProgressBar::hidden()
             } else {
                 progress::bytes(action, total)
@@ -357,6 +399,8 @@ impl Tracker {
             point,
             stamps,
             deferred,
+            vanished,
+            epoch,
         } = changes;
         self.uploaded.retain(|path, _| deferred.covers(path));
         self.uploaded.shrink_to_fit();
@@ -364,15 +408,17 @@ impl Tracker {
             self.manifest.apply(&point)?;
         }
         (self.stamps, self.missing) = (stamps, HashSet::new());
-        if !self.has_accepted || self.damaged_file.is_some() || changes_metadata(&point) {
+        if self.accepted_epoch.is_none() || self.damaged_file.is_some() || changes_metadata(&point)
+        {
             // One check can fall between two steps of the broker.
             self.damaged_file = self
                 .find_damaged_file()
                 .and_then(|_| self.find_damaged_file());
         }
-        (self.is_restored, self.has_accepted) = (false, true);
+        (self.is_restored, self.accepted_epoch) = (false, Some(epoch));
         self.old_point = None;
-        self.gaps.update(&self.root, &self.manifest, &point);
+        self.gaps
+            .update(&self.root, &self.manifest, &point, vanished);
         self.damage = self.find_damage();
         Ok(point)
     }

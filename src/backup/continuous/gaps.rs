@@ -1,4 +1,4 @@
-//! Notices segments that were removed or cut by hand. A restore of such a point lacks their records.
+//! Notices segments and topics that were removed or cut by hand. Such a point lacks their records.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -13,8 +13,8 @@ use crate::backup::files::{kind, last_segment, log_base, replace_file};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::restore::REMOVED_SEGMENTS;
 use crate::storage::data_dir::{
-    Cleaned, Found, LeaderEpochs, Offsets, TOPICS, first_segment, parse_partition_dir,
-    read_checkpoint,
+    CLEAN_SHUTDOWN, Cleaned, Found, LeaderEpochs, Offsets, TOPICS, first_segment,
+    parse_partition_dir, read_checkpoint,
 };
 use crate::storage::names::{CLEANED, FileKind, segment_file};
 
@@ -22,7 +22,7 @@ use crate::storage::names::{CLEANED, FileKind, segment_file};
 pub(super) struct Gaps {
     /// The first missing offset, by the directory of its partition.
     missing: HashMap<String, i64>,
-    /// Segments of compacted partitions, where only the removal itself shows the loss.
+    /// Topic files and compacted segments, where only the removal itself shows the loss.
     vanished: Vec<String>,
     /// Whether [`REMOVED_SEGMENTS`] could not be updated.
     is_unrecorded: bool,
@@ -32,10 +32,18 @@ pub(super) struct Gaps {
 }
 
 impl Gaps {
-    /// Checks the partitions that may have lost records. `manifest` includes `point`.
-    pub(super) fn update(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
+    /// Checks the partitions that may have lost records. `manifest` includes `point`, and
+    /// `topic_files` are those that its cut found to have vanished.
+    pub(super) fn update(
+        &mut self,
+        root: &Path,
+        manifest: &Manifest,
+        point: &Point,
+        mut topic_files: Vec<String>,
+    ) {
         self.update_missing(root, manifest, point);
-        self.update_vanished(root, manifest, point);
+        topic_files.extend(vanished_before_stop(root, manifest, point));
+        self.update_vanished(root, manifest, point, &topic_files);
     }
 
     fn update_missing(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
@@ -94,7 +102,13 @@ impl Gaps {
 
     /// The list is a file of the data directory, so it survives restarts and restores. Without it,
     /// pruning would delete the last copies of these records.
-    fn update_vanished(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
+    fn update_vanished(
+        &mut self,
+        root: &Path,
+        manifest: &Manifest,
+        point: &Point,
+        topic_files: &[String],
+    ) {
         let file = root.join(REMOVED_SEGMENTS);
         let content = fs::read(&file).unwrap_or_default();
         let recorded = String::from_utf8_lossy(&content);
@@ -102,6 +116,10 @@ impl Gaps {
             self.vanished = recorded.lines().map(str::to_owned).collect();
         }
         let known = self.vanished.len();
+        let listed: HashSet<_> = self.vanished.iter().cloned().collect();
+        let lines = topic_files.iter().map(|path| format!("{path} 0"));
+        self.vanished
+            .extend(lines.filter(|line| !listed.contains(line)));
         self.add_vanished(manifest, point);
         self.has_new_removals = self.vanished.len() > known;
         self.vanished.retain(|line| is_missed(line, manifest));
@@ -164,6 +182,16 @@ impl Gaps {
     }
 }
 
+/// A stopped broker names no ends, but has left a recovery point for each topic that it served.
+fn vanished_before_stop(root: &Path, manifest: &Manifest, point: &Point) -> Vec<String> {
+    if point.removed.is_empty() || !manifest.entries.contains_key(CLEAN_SHUTDOWN) {
+        return Vec::new();
+    }
+    let served = read_checkpoint(&DiskFs, &root.join(CHECKPOINTS[0])).unwrap_or_default();
+    let was_served = |path: &&String| matches!(path.split_once('/'), Some((TOPICS, topic)) if served.contains_key(topic));
+    point.removed.iter().filter(was_served).cloned().collect()
+}
+
 /// A listed segment is missed until it is back, or its topic has no earlier one. A damaged line
 /// stays, because it stands for an unknown segment.
 fn is_missed(line: &str, manifest: &Manifest) -> bool {
@@ -171,6 +199,9 @@ fn is_missed(line: &str, manifest: &Manifest) -> bool {
     let Some(topic) = topic.parse::<u64>().ok().filter(|_| path.is_ascii()) else {
         return !line.trim().is_empty();
     };
+    if top_directory(path) == Some(TOPICS) {
+        return !manifest.entries.contains_key(path);
+    }
     let mut files = manifest.below(top_directory(path).unwrap_or_default());
     !manifest.entries.contains_key(path)
         && files.any(|(other, entry)| {

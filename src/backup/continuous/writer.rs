@@ -189,7 +189,7 @@ impl Writer {
             if self.root.join(RESTORE_PARTIAL).exists() {
                 return Err(refusal(&self.root, "is being restored"));
             }
-            let identity = Identity::read(&self.root)?;
+            let identity = self.read_identity()?;
             self.renew_copy(&identity, now_ms)?;
             let epoch = identity.leader_epoch;
             let Some(changes) =
@@ -199,7 +199,7 @@ impl Writer {
                 continue;
             };
             // The directory may have been exchanged during the cut.
-            if Identity::read(&self.root)?.id != identity.id {
+            if self.read_identity()?.id != identity.id {
                 continue;
             }
             let next = &self.copy.next;
@@ -218,6 +218,18 @@ impl Writer {
         Err(io::Error::other(format!(
             "in each of {CUTS_MAX} attempts, retention or compaction removed a file before it was uploaded; keep records for longer, or use a faster connection"
         )))
+    }
+
+    /// Keeps files that vanish under a running broker from forking the history.
+    fn read_identity(&self) -> io::Result<Identity> {
+        let (mut identity, last) = (Identity::read(&self.root)?, &self.copy.next);
+        self.tracker.check_identity_files()?;
+        let is_same_start = identity.wrote(last) && identity.leader_epoch == last.leader_epoch;
+        if is_same_start && identity.sequence == 0 && last.sequence > 0 {
+            State::update(&self.root, &|state| state.sequence = last.sequence)?;
+            identity.sequence = last.sequence;
+        }
+        Ok(identity)
     }
 
     /// Starts a checkpoint in the background, if one is due.
