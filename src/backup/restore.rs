@@ -185,7 +185,6 @@ pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
 }
 
 fn check_copy(copy: &Path) -> io::Result<()> {
-    let is_partial = |path: &Path| path.extension() == Some(partial::EXTENSION.as_ref());
     let real = copy.canonicalize().map_err(at(copy))?;
     if is_partial(&real) || real.join(RESTORE_PARTIAL).exists() {
         return Err(refusal(copy, "was never completed; choose another copy"));
@@ -193,16 +192,34 @@ fn check_copy(copy: &Path) -> io::Result<()> {
     if is_data_directory(copy)? {
         return Ok(());
     }
-    let mut inside = list(copy)?.into_keys().map(|name| copy.join(name));
-    let reason =
-        match inside.rfind(|path| !is_partial(path) && is_data_directory(path).unwrap_or(false)) {
-            Some(copy) => format!(
-                "is a directory of copies; name one, such as {}",
-                copy.display()
-            ),
-            None => "has no broker.properties; give a copy of a data directory".to_owned(),
-        };
-    Err(refusal(copy, &reason))
+    check_not_series(copy)?;
+    Err(refusal(
+        copy,
+        "has no broker.properties; give a copy of a data directory",
+    ))
+}
+
+fn is_partial(path: &Path) -> bool {
+    path.extension() == Some(partial::EXTENSION.as_ref())
+}
+
+/// Refuses a directory of copies, and names the newest.
+pub(crate) fn check_not_series(dir: &Path) -> io::Result<()> {
+    let is_copy = |path: &Path| !is_partial(path) && is_data_directory(path).unwrap_or(false);
+    let mut inside = list(dir)
+        .unwrap_or_default()
+        .into_keys()
+        .map(|name| dir.join(name));
+    if !dir.join(TOPICS).exists()
+        && let Some(newest) = inside.rfind(|path| is_copy(path))
+    {
+        let reason = format!(
+            "is not a data directory; name one inside it, such as {}",
+            newest.display()
+        );
+        return Err(refusal(dir, &reason));
+    }
+    Ok(())
 }
 
 fn move_up(staged: &Path, dir: &Path) -> io::Result<()> {

@@ -4,7 +4,9 @@ use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use super::failure::failed;
 use crate::backup::contents;
+use crate::backup::restore::check_not_series;
 use crate::backup::verify::{Check, summary};
 use crate::dump::Error;
 use crate::dump::directory::{Finding, Totals};
@@ -49,6 +51,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         return super::backup::verify::run(&location, args.access, args.json);
     }
     check_directory(&args.dir)?;
+    check_not_series(&args.dir).map_err(failed)?;
     let mut damaged = 0;
     let mut out = BufWriter::new(super::stdio::stdout());
     let result = check(args, &mut out, &mut damaged).and_then(|totals| {
