@@ -136,6 +136,7 @@ def slow_shutdown(binary: str, store: Store, directory: Path) -> Iterator[str]:
     records, size = 240, 500_000
     with Relay(store.port, is_slow=True) as relay, Site(binary, directory, relay.endpoint) as site:
         site.start()
+        site.wait_for_backup(0)
         lines = site.connect()
         for _ in range(records):
             lines.ok(f"PRODUCE import -1 {size}", random.randbytes(size) + b"\n")

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::harness::{BINARY, Server};
 use crate::setup::{Dir, str, tool};
 
-fn wait_until(server: &Server, condition: &dyn Fn() -> bool) {
+pub(crate) fn wait_until(server: &Server, condition: &dyn Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_mins(1);
     while !condition() {
         assert!(Instant::now() < deadline, "{}", server.log());
@@ -17,7 +17,7 @@ fn wait_until(server: &Server, condition: &dyn Fn() -> bool) {
 }
 
 /// Returns when the first point is stored.
-fn start(dir: &Dir, store: &Dir, flags: &[&str]) -> Server {
+pub(crate) fn start(dir: &Dir, store: &Dir, flags: &[&str]) -> Server {
     let server = Server::start(
         &dir.data,
         &[&["--backup", str(&store.data)], flags].concat(),
@@ -27,7 +27,7 @@ fn start(dir: &Dir, store: &Dir, flags: &[&str]) -> Server {
 }
 
 /// The output of `status`, whose exit code no warning may change.
-fn status(server: &Server) -> String {
+pub(crate) fn status(server: &Server) -> String {
     let (code, out, err) = tool(&["status", "-b", &server.address.to_string()]);
     assert_eq!(code, 0, "{out}{err}");
     out

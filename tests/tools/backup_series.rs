@@ -192,3 +192,11 @@ fn a_damaged_copy_that_is_allowed_displaces_no_good_one() {
     keep(&dir, &series, "2");
     assert_eq!(entries(&series).len(), 2);
 }
+
+#[test]
+fn verify_names_the_newest_copy_of_a_series() {
+    let (dir, series) = (Dir::filled(), Dir::new());
+    let [_, newest] = [(); 2].map(|()| keep(&dir, &series, "2"));
+    let (code, _, err) = tool(&["verify", str(&series.data)]);
+    assert!(code == 1 && err.contains(str(&newest)), "{err}");
+}

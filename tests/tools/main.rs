@@ -10,6 +10,7 @@ mod harness;
 
 mod backup;
 mod backup_checks;
+mod backup_interference;
 mod backup_reports;
 mod backup_series;
 mod completions;
