@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use crate::api::{ErrorCode, OffsetSpec};
 use crate::client::{Admin, Consumer, ConsumerOptions, Error, PartitionOffsets, Records};
 use crate::protocol::line::Form;
-use crate::search::{Field, Table};
+use crate::search::{Field, Meanings, Table};
 
 use super::failure::Stop;
 use super::online::{Progress, check_reader};
@@ -80,6 +80,7 @@ struct Run<'a> {
     table: Option<Table>,
     /// The filter's buffer.
     scratch: Vec<u8>,
+    meanings: Meanings,
     counts: Counts,
     /// The fields of the filter that no record has had so far.
     unseen_fields: Vec<Field>,
@@ -121,6 +122,7 @@ impl<'a> Run<'a> {
             decoder: None,
             table: args.is_csv().then(|| Table::new(args.columns.clone())),
             scratch: Vec::new(),
+            meanings: Meanings::default(),
             counts: Counts::default(),
             unseen_fields: args.filter.iter().flat_map(|it| it.fields()).collect(),
             suggests_decode: !args.prints(Form::Json),

@@ -57,7 +57,7 @@ export function headerField(/** @type {string[]} */ header) {
 export function columnValues(/** @type {LogRecord} */ record, /** @type {string[]} */ names) {
   /** @type {Field[]} */
   const fields = ['key', 'value']
-    .flatMap((part) => [...new Set(fieldsOfTokens(part, layout(textOf(record, part) ?? '') ?? []).values())])
+    .flatMap((part) => [...new Set(fieldsOfTokens(part, layout(textOf(record, part) ?? '', { allowsNan: true }) ?? []).values())])
     .concat(record.headers?.map(headerField) ?? []);
   return names.map((name) => fields.filter((field) => field.name === name).map(({ json }) => (json[0] === '"' ? JSON.parse(json) : json)).join(', '));
 }

@@ -158,10 +158,13 @@ function quote(word) {
 
 export const shell = (words) => words.map(quote).join(' ');
 
+/** Replaces the NaN and Infinity that Python writes into JSON. */
+const withFiniteNumbers = (text) => text.replace(/("(?:[^"\\]|\\.)*"?)|NaN|-?Infinity/g, (_, string) => string ?? ' 0 ');
+
 /** JSON laid out, as `[kind, text]` tokens; null where it is none. Numbers keep their digits, because no token is parsed. */
-export function layout(text) {
+export function layout(text, { allowsNan = false } = {}) {
   try {
-    if (typeof JSON.parse(text) !== 'object') return null;
+    if (typeof JSON.parse(allowsNan && /NaN|Infinity/.test(text) ? withFiniteNumbers(text) : text) !== 'object') return null;
   } catch {
     return null;
   }

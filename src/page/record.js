@@ -73,7 +73,7 @@ function plainText(/** @type {string} */ text, /** @type {string} */ part, /** @
 }
 
 export function laidOut(text, part = 'value', /** @type {OnField=} */ onfield = undefined) {
-  const tokens = text.length <= 65536 && layout(text);
+  const tokens = text.length <= 65536 && layout(text, { allowsNan: true });
   if (!tokens || tokens.length > 20000) return plainText(text, part, onfield);
   const fields = onfield && fieldsOfTokens(part, tokens);
   return h('pre.value', { tabindex: 0 }, ...tokens.map(([name, token], i) => (/^(mark|space)$/.test(name) ? token

@@ -16,7 +16,8 @@ export function recordPane({ topic, onclose, onfilter, oncolumn }) {
   function onfield(/** @type {Field} */ { name, json }, /** @type {HTMLElement} */ anchor) {
     const item = (/** @type {() => void} */ action, /** @type {any[]} */ ...label) => h('button', { type: 'button', onclick: () => { menu.hidePopover(); action(); } }, ...label);
     const operators = json.length > CONDITION_MAX ? [] : /^-?\d/.test(json) ? ['=', '!=', '>', '<'] : ['=', '!='];
-    const conditions = operators.map((operator) => `${name} ${operator} ${json}`);
+    const subject = name.replace(/^(partition|offset|timestamp)$/, 'value.$1');
+    const conditions = operators.map((operator) => `${subject} ${operator} ${json}`);
     const items = conditions.map((condition) => item(() => onfilter(condition), 'Filter by ', h('code', {}, shown(condition, { most: 80 }))));
     if (name !== 'key') items.push(item(() => oncolumn(name), 'Show as a column'));
     if (items.length === 0) return;

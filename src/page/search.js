@@ -25,7 +25,9 @@ export class Search {
   isEnd = false;
   remaining = 0;
   found = 0;
-  covered = { records: 0, bytes: 0, undecoded: 0 };
+  covered = { records: 0, bytes: 0, undecoded: 0, unjudged: 0 };
+  /** @type {{ partition: number, offset: number, reason: string }?} A record that the filter could not judge. */
+  unjudged = null;
   /** @type {{ partition: number, from: number, to: number }[]} */
   lost = [];
   /** @type {number[]} */
@@ -55,8 +57,9 @@ export class Search {
     if (parameters.isolation) for (const record of records) record.uncommitted = true;
     Object.assign(this, { cursor: next, isEnd: end, remaining, offline, lost: this.lost.concat(lost) });
     this.follow ??= response.follow;
+    this.unjudged ??= response.unjudged;
     this.found += records.length;
-    for (const name of /** @type {const} */ (['records', 'bytes', 'undecoded'])) this.covered[name] += covered[name];
+    for (const name of /** @type {const} */ (['records', 'bytes', 'undecoded', 'unjudged'])) this.covered[name] += covered[name];
     return records;
   }
 }

@@ -86,6 +86,8 @@ pub(crate) enum Style {
     Standard,
     /// With the Protobuf fields that are left out for having their default value.
     Defaults,
+    /// With ISO dates in Avro.
+    Dates,
     /// With those defaults, null for unset fields, ISO dates, Base64, and no names of union types.
     Table,
 }

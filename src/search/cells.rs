@@ -26,7 +26,7 @@ pub(super) const FIELDS_MAX: usize = 1000;
 /// An object with a longer name stays in one cell, because each of its fields would repeat the name.
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// A decoded record. Each member is valid JSON.
+/// A decoded record. Each member is JSON, possibly with `NaN` or `Infinity`.
 pub(crate) struct Row {
     /// The values of [`RECORD_COLUMNS`].
     pub(super) record: [Vec<u8>; 4],
@@ -34,15 +34,11 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    pub(crate) fn new(partition: u32, offset: i64, view: &View<'_>) -> Self {
-        let time = match view.record.timestamp {
-            NO_TIMESTAMP => "null".to_owned(),
-            ms => timestamp::format(i128::from(ms) * 1_000_000)
-                .map_or_else(|| ms.to_string(), |text| format!("\"{text}\"")),
-        };
+    pub(crate) fn new(view: &View<'_>) -> Self {
+        let time = timestamp_json(view.record.timestamp);
         let [key, value] = Part::BOTH.map(|part| to_json(view.for_table(part).as_deref()));
         let [partition, offset, time] =
-            [partition.to_string(), offset.to_string(), time].map(String::into_bytes);
+            [view.partition.to_string(), view.offset.to_string(), time].map(String::into_bytes);
         Self {
             record: [partition, offset, time, key],
             value,
@@ -86,6 +82,19 @@ impl Row {
     }
 }
 
+pub(super) fn timestamp_json(ms: i64) -> String {
+    if ms == NO_TIMESTAMP {
+        return "null".to_owned();
+    }
+    timestamp::format(i128::from(ms) * 1_000_000)
+        .map_or_else(|| ms.to_string(), |text| format!("\"{text}\""))
+}
+
+/// Whether a field of this name gets the prefix `value.` in its heading.
+pub(super) fn is_reserved(name: &str) -> bool {
+    RECORD_COLUMNS.contains(&name) || RESERVED.contains(&name)
+}
+
 /// Keeps a JSON object, array or string, and makes a string of other bytes.
 pub(super) fn to_json(bytes: Option<&[u8]>) -> Vec<u8> {
     let Some(bytes) = bytes else {
@@ -118,7 +127,7 @@ fn flatten<'j>(
         let name = unquote(name);
         let name = String::from_utf8_lossy(&name);
         path.truncate(prefix);
-        if depth == 0 && (RECORD_COLUMNS.contains(&&*name) || RESERVED.contains(&&*name)) {
+        if depth == 0 && is_reserved(&name) {
             path.push_str("value.");
         }
         path.push_str(&name);

@@ -35,6 +35,21 @@ impl Decimal {
         })
     }
 
+    /// Also reads infinity, a plus sign and padding, which would change the meaning of an id.
+    pub(super) fn parse_quantity(text: &str) -> Option<Self> {
+        let text = text.trim_ascii();
+        let sign = match text.strip_prefix('+').unwrap_or(text) {
+            "Infinity" => 1,
+            "-Infinity" => -1,
+            finite => return Self::parse(finite),
+        };
+        Some(Self {
+            sign,
+            exponent: i64::MAX,
+            digits: String::new(),
+        })
+    }
+
     pub(super) fn compare(&self, other: &Self) -> Ordering {
         let magnitude = (self.exponent, &self.digits).cmp(&(other.exponent, &other.digits));
         match (self.sign, other.sign) {

@@ -3,10 +3,13 @@
 #![forbid(unsafe_code)]
 
 mod cells;
+mod condition;
 mod decimal;
 mod decoder;
+mod doubt;
 mod filter;
 mod instant;
+mod literal;
 mod path;
 mod syntax;
 #[cfg(feature = "cli")]
@@ -16,7 +19,7 @@ mod view;
 
 pub(crate) use cells::Row;
 pub(crate) use decoder::{Decoder, Part};
-pub(crate) use filter::{Field, Filter};
+pub(crate) use filter::{Field, Filter, Judgement, Meanings};
 pub(crate) use syntax::parse as parse_filter;
 #[cfg(feature = "cli")]
 pub(crate) use table::{Column, Table};

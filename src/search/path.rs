@@ -13,12 +13,57 @@ pub(super) const DEPTH_MAX: usize = 32;
 /// The work of passing over one byte.
 const WORK_PER_BYTE: usize = 2;
 
-/// The length of the JSON value at the start of `json`.
+/// Python writes these into JSON.
+const NON_FINITE: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
+
+/// The length of the JSON value at the start of `json`, which may have non-finite numbers.
 pub(super) fn value_length(json: &[u8]) -> Option<usize> {
+    non_finite_length(json)
+        .or_else(|| strict_length(json))
+        .or_else(|| strict_length(&with_finite_numbers(json)?))
+}
+
+fn non_finite_length(json: &[u8]) -> Option<usize> {
+    let word = NON_FINITE.iter().find(|word| json.starts_with(word))?;
+    Some(word.len())
+}
+
+/// Copies the object or array at the start, with a padded 0 in place of each non-finite number.
+#[cold]
+fn with_finite_numbers(json: &[u8]) -> Option<Vec<u8>> {
+    if !matches!(json.trim_ascii_start(), [b'{' | b'[', ..]) {
+        return None;
+    }
+    let (mut copy, mut depth) = (Vec::new(), 0_usize);
+    loop {
+        work::charge(WORK_PER_BYTE);
+        let rest = json.get(copy.len()..)?;
+        match (*rest.first()?, non_finite_length(rest)) {
+            (_, Some(length)) => copy.extend(format!("{:^length$}", 0).bytes()),
+            (b'"', _) => copy.extend_from_slice(rest.get(..strict_length(rest)?)?),
+            (byte, _) => {
+                copy.push(byte);
+                match byte {
+                    b'{' | b'[' => depth += 1,
+                    b'}' | b']' if depth == 1 => return Some(copy),
+                    b'}' | b']' => depth -= 1,
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
+fn strict_length(json: &[u8]) -> Option<usize> {
     let mut values = serde_json::Deserializer::from_slice(json).into_iter::<IgnoredAny>();
-    let length = values.next()?.ok().map(|_| values.byte_offset());
-    work::charge(work::ITEM / 4 + length.unwrap_or(json.len()) * WORK_PER_BYTE);
-    length
+    let result = values.next()?.map(|_| values.byte_offset());
+    let passed = match &result {
+        Ok(length) => *length,
+        Err(error) if error.line() == 1 => error.column(),
+        Err(_) => json.len(),
+    };
+    work::charge(work::ITEM / 4 + passed * WORK_PER_BYTE);
+    result.ok()
 }
 
 /// The content of a JSON string, or any other value as it is written.
@@ -46,6 +91,10 @@ pub(super) fn members(mut object: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])>
 /// The rest of a path that begins with a member's name. A name with dots, such as `log.level`, may take several steps.
 fn after_name<'p>(name: &[u8], path: &'p [String]) -> Option<&'p [String]> {
     let (step, rest) = path.split_first()?;
+    // The heading of a field with a reserved name, which the parser keeps in one step.
+    if step.as_bytes().strip_prefix(b"value.") == Some(name) {
+        return Some(rest);
+    }
     match name.strip_prefix(step.as_bytes())? {
         [] => Some(rest),
         [b'.', more @ ..] => after_name(more, rest),

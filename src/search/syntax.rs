@@ -2,8 +2,11 @@
 
 use crate::api::quoted;
 
+use super::cells::is_reserved;
+use super::condition::{Condition, Operator, Subject};
 use super::decoder::Part;
-use super::filter::{Condition, Filter, Literal, Operator, Subject};
+use super::filter::Filter;
+use super::literal::{Kind, Literal};
 use super::path::{DEPTH_MAX, value_length};
 
 pub(super) const CONDITIONS_MAX: usize = 16;
@@ -33,13 +36,14 @@ const QUOTE_ADVICE: &str = "; put a value that contains 'and' or 'or' in double 
 /// The characters of operators, which no name or value contains without quotes.
 const RESERVED: [char; 7] = ['=', '!', '<', '>', '~', '(', ')'];
 
-pub(crate) fn parse(text: &str) -> Result<Filter, String> {
+/// An age such as `-1h` counts back from `now_ms`.
+pub(crate) fn parse(text: &str, now_ms: i64) -> Result<Filter, String> {
     let mut parser = Parser { rest: text.trim() };
     let (mut alternatives, mut conditions) = (Vec::new(), Vec::new());
     for _ in 0..CONDITIONS_MAX {
         let is_first = conditions.is_empty() && alternatives.is_empty();
         let advice = if is_first { "" } else { QUOTE_ADVICE };
-        conditions.push(parser.condition().map_err(|error| error + advice)?);
+        conditions.push(parser.condition(now_ms).map_err(|error| error + advice)?);
         if parser.take_any(AND) {
             continue;
         }
@@ -60,6 +64,19 @@ pub(crate) fn parse(text: &str) -> Result<Filter, String> {
 pub(super) fn parse_subject(text: &str) -> Option<Subject> {
     let mut parser = Parser { rest: text };
     parser.subject().ok().filter(|_| parser.rest.is_empty())
+}
+
+/// Splits quoted names, so that an export's heading such as `"to.zip code"` finds its field.
+fn split_at_dots(names: &[String]) -> Vec<String> {
+    let steps = names.iter().flat_map(|name| name.split('.'));
+    let mut steps: Vec<_> = steps.map(str::to_owned).collect();
+    if names.first().is_some_and(|name| name.starts_with("value."))
+        && let Some(field) = steps.get_mut(1).filter(|field| is_reserved(field))
+    {
+        field.insert_str(0, "value.");
+        steps.remove(0);
+    }
+    steps
 }
 
 #[derive(Clone, Copy)]
@@ -164,6 +181,7 @@ impl<'a> Parser<'a> {
                 Part::Value
             }
         };
+        let path = split_at_dots(&path);
         if path.len() > DEPTH_MAX {
             return Err(format!(
                 "a field of the filter exceeds the limit of {DEPTH_MAX} levels"
@@ -172,10 +190,11 @@ impl<'a> Parser<'a> {
         Ok(Subject::Field(part, path))
     }
 
-    /// A value without quotes may have several words, as in `city = New York`.
-    fn literal(&mut self) -> Result<Literal, String> {
+    /// A value without quotes may have several words, as in `city = New York`. Also returns
+    /// whether it has quotes.
+    fn literal(&mut self) -> Result<(String, bool), String> {
         if let Some(text) = self.string()? {
-            return Ok(Literal::new(text, true));
+            return Ok((text, true));
         }
         if self.rest.is_empty() || self.rest.starts_with(RESERVED) {
             return Err(self.expected("a value"));
@@ -194,20 +213,33 @@ impl<'a> Parser<'a> {
             *self = ahead;
         }
         let text = start.strip_suffix(self.rest).unwrap_or(start);
-        Ok(Literal::new(text.to_owned(), false))
+        Ok((text.to_owned(), false))
     }
 
-    fn condition(&mut self) -> Result<Condition, String> {
+    fn condition(&mut self, now_ms: i64) -> Result<Condition, String> {
+        let start = self.rest;
         let subject = self.subject()?;
+        let written = start.strip_suffix(self.rest).unwrap_or(start).trim();
+        let name = written.replace(['"', '\''], "");
         let Some(&(_, operator)) = OPERATORS.iter().find(|(token, _)| self.take(token)) else {
-            return Err(
-                self.expected("=, !=, <, <=, >, >=, contains, not contains, exists or missing")
-            );
+            let mut error =
+                self.expected("=, !=, <, <=, >, >=, contains, not contains, exists or missing");
+            if self.rest.contains(RESERVED) {
+                error.push_str("; put a name with spaces or brackets in double quotes");
+            }
+            return Err(error);
         };
-        let literal = match operator {
-            Operator::Exists | Operator::Missing => Literal::new(String::new(), true),
-            _ => self.literal()?,
+        let (text, is_quoted) = if operator.tests_presence() {
+            (String::new(), true)
+        } else {
+            self.literal()?
         };
-        Ok(Condition::new(subject, operator, literal))
+        let kind = match operator {
+            Operator::Equal | Operator::NotEqual if !is_quoted => Kind::of(&text),
+            _ if operator.is_ordering() => Kind::of_bound(&text, now_ms),
+            _ => Kind::Verbatim,
+        };
+        let literal = Literal::new(text, kind, is_quoted);
+        Ok(Condition::new(name, subject, operator, literal))
     }
 }

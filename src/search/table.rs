@@ -10,9 +10,9 @@ use crate::json;
 use super::cells::{
     FIELDS_MAX, OTHER_FIELDS, RECORD_COLUMNS, Row, to_json, write_cell, write_text,
 };
+use super::condition::Subject;
 use super::decoder::Part;
-use super::filter::Subject;
-use super::path::Walk;
+use super::path::{Walk, unquote};
 use super::syntax::parse_subject;
 use super::view::Content;
 
@@ -110,14 +110,21 @@ pub(crate) struct Table {
     fields: HashMap<String, usize>,
     has_header: bool,
     has_rows: bool,
-    /// The first field that went into the last column.
-    overflow: Option<String>,
     is_overflow_reported: bool,
+    /// Chosen columns that could be meant as a field, until they get their warning.
+    ambiguous: Vec<Column>,
+    pending_warnings: Vec<String>,
 }
 
 impl Table {
     pub(crate) fn new(chosen: Vec<Column>) -> Self {
+        let is_ambiguous = |column: &&Column| {
+            let field = format!("value.{}", column.name);
+            (RECORD_COLUMNS.contains(&&*column.name) || column.name == "value")
+                && chosen.iter().all(|other| other.name != field)
+        };
         Self {
+            ambiguous: chosen.iter().filter(is_ambiguous).cloned().collect(),
             chosen,
             ..Self::default()
         }
@@ -129,6 +136,7 @@ impl Table {
         if !self.chosen.is_empty() {
             self.write_header(out);
             self.write_chosen(&row, header_block, out);
+            self.warn_of_hidden_fields(&row);
         } else if self.has_header {
             self.write_fields(&row, out);
         } else {
@@ -184,6 +192,19 @@ impl Table {
         out.push(b'\n');
     }
 
+    fn warn_of_hidden_fields(&mut self, row: &Row) {
+        let hides_field = |column: &mut Column| {
+            let fields = values_at(&row.value, std::slice::from_ref(&column.name));
+            let mut pairs = fields.iter().zip(column.values(row, &[]));
+            pairs.any(|(field, own)| unquote(field) != unquote(&own))
+        };
+        for Column { name, .. } in self.ambiguous.extract_if(.., hides_field) {
+            self.pending_warnings.push(format!(
+                "the column '{name}' holds the record's own {name}; for the field of that name, write value.{name}"
+            ));
+        }
+    }
+
     fn write_fields(&mut self, row: &Row, out: &mut Vec<u8>) {
         let mut cells: Vec<Option<&[u8]>> = vec![None; self.fields.len()];
         let mut others = Vec::new();
@@ -195,7 +216,12 @@ impl Table {
             _ if value == b"null" => {}
             Some(cell @ None) => *cell = Some(value),
             _ => {
-                self.overflow.get_or_insert_with(|| name.to_owned());
+                if !std::mem::replace(&mut self.is_overflow_reported, true) {
+                    self.pending_warnings.push(format!(
+                        "the column {OTHER_FIELDS} holds fields that the header lacks, such as '{}'; --columns can name them",
+                        quoted(name.as_bytes())
+                    ));
+                }
                 others.push(if others.is_empty() { b'{' } else { b',' });
                 json::string(name, &mut others);
                 others.push(b':');
@@ -227,15 +253,9 @@ impl Table {
         empty.collect()
     }
 
-    /// The warning about the first field that got no column, once.
-    pub(crate) fn take_overflow_warning(&mut self) -> Option<String> {
-        let name = self.overflow.as_ref()?;
-        (!std::mem::replace(&mut self.is_overflow_reported, true)).then(|| {
-            format!(
-                "the column {OTHER_FIELDS} holds fields that the header lacks, such as '{}'; --columns can name them",
-                quoted(name.as_bytes())
-            )
-        })
+    /// The warnings about rows since the last call.
+    pub(crate) fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.pending_warnings)
     }
 }
 

@@ -1,6 +1,8 @@
 use super::decoder::Decoder;
+use super::doubt::Cause;
+use super::filter::{Filter, Meanings};
 use super::path::DEPTH_MAX;
-use super::syntax::{CONDITIONS_MAX, parse};
+use super::syntax::{self, CONDITIONS_MAX};
 use super::text::Needle;
 use super::view::View;
 use crate::record::Record;
@@ -9,16 +11,31 @@ fn find<'a>(needle: &str, text: &'a str) -> Option<&'a str> {
     text.get(Needle::new(needle).find(text.as_bytes(), &mut Vec::new())?)
 }
 
+/// Parses at the start of 2026.
+fn parse(filter: &str) -> Result<Filter, String> {
+    syntax::parse(filter, 1_767_225_600_000)
+}
+
 fn matches(filter: &str, key: &[u8], value: Option<&str>) -> bool {
+    judge(filter, key, value).0
+}
+
+fn judge(filter: &str, key: &[u8], value: Option<&str>) -> (bool, Option<Cause>) {
     let record = Record {
         timestamp: 0,
         key: Some(key),
         value: value.map(str::as_bytes),
         headers: &[],
     };
-    let view = View::new(record, [Decoder::Auto; 2]);
+    let view = View::new(2, 7, record, [Decoder::Auto; 2]);
     let filter = parse(filter).expect(filter);
-    filter.matches(&view, &mut Vec::new(), &mut Vec::new())
+    let result = filter.judge(
+        &view,
+        &mut Meanings::default(),
+        &mut Vec::new(),
+        &mut Vec::new(),
+    );
+    (result.is_match, result.doubt.map(|doubt| doubt.cause))
 }
 
 #[test]
@@ -210,4 +227,68 @@ fn a_padded_hex_id_is_not_a_number_with_an_exponent() {
     assert!(!matches("key = 12000000", b"12e00006", None));
     assert!(matches("key = 000001E2", b"000001e2", None));
     assert!(matches("key = 100", b"0.1e3", None));
+}
+
+/// Judges a record whose field `a` has this JSON.
+fn judge_field(filter: &str, json: &str) -> (bool, Option<Cause>) {
+    judge(filter, b"\xff", Some(&format!(r#"{{"a":{json},"b":1}}"#)))
+}
+
+#[test]
+fn ordinary_data_is_judged_without_doubt() {
+    for (json, yes, no) in [
+        ("NaN", "b = 1 and a = NaN", "a > 0 or a <= 0 or a ~ an"),
+        ("[{\"x\":-Infinity},\"]\"]", "a.x < -1e999", "b != 1"),
+        ("\"Infinity\"", "a > 1e999", "a < Infinity"),
+        ("null", "c missing", "a > 1 or c < 2026-01-01"),
+        ("\"\"", "a = ''", "a < 2026-01-01 or a < 1"),
+        ("\" +1.5\"", "a > 1", "a > +2"),
+        ("\"2025-12-31 23:30\"", "a > -1h", "a > -29m"),
+        ("\"-1h\"", "a = -1h", "a = -60m"),
+        ("1767225600.5", "a > 2026-01-01", "a = 2026-01-01"),
+        ("\"2026-02\"", "a >= 2026-02-01", "a < 2026-01-31T14"),
+        ("\"2012-13\"", "a > 2011-12", "a > 2013-14"),
+        ("\"2012/01/05\"", "a > 2012/01/04", "a > 2012/10/01"),
+        ("\"2026-01-31 10:00:00,1\"", "a > 2026-01-31", "a > 2026-02"),
+        ("\"14:00:00.000\"", "a > 9:30 and a = 14:00", "a > 14:00"),
+        ("\"x 15003, y\"", "a ~ '3, Y'", "a ~ ' 500' or a ~ '3,y'"),
+        ("[1,2]", "value ~ '\"a\": [1, 2]'", "value ~ ' 1'"),
+        ("[\"x\",5]", "a > 1", "a > 9 and b = 2"),
+        ("\"x\"", "a > 1 or b = 1", "a = 1 or a > 1 and a != x"),
+        ("{\"x y\":1}", "\"a.x y\" = 1", "\"a.x\" = 1"),
+        ("1", "partition = 2 and offset = 7", "value.offset = 7"),
+        ("1", "timestamp = 1970-01-01", "timestamp exists"),
+        ("1", "key = base64:/w==", "key != base64:/w=="),
+    ] {
+        assert_eq!(judge_field(yes, json), (true, None), "{json}: {yes}");
+        assert_eq!(judge_field(no, json), (false, None), "{json}: {no}");
+    }
+}
+
+#[test]
+fn a_comparison_of_unlike_things_has_a_cause() {
+    for (json, filter, cause) in [
+        ("\"Jan 1 2000\"", "a > 2026-01-01", Cause::NotTime),
+        ("\"Jan 1 2000\"", "a = 2000-01-01", Cause::NotTime),
+        ("\"Jan 1 2000\"", "a > Feb 1 2005", Cause::NotTime),
+        ("\"9/1/2000\"", "a > 1/1/2005", Cause::NotTime),
+        ("\"0000-00-00\"", "a < 2026-01-01", Cause::NotTime),
+        ("\"2026-01-01\"", "a < yesterday", Cause::LiteralNotTime),
+        ("\"2026-01-01\"", "a < 2026-31-01", Cause::LiteralNotTime),
+        ("\"2026-01-01\"", "a > 2025", Cause::LiteralNotTime),
+        ("\"2026-01-01\"", "a = 1/1/2026", Cause::LiteralNotTime),
+        ("20260131", "a > 2026-01-01", Cause::GuessedUnit),
+        ("\"1,200\"", "a = 1200", Cause::NotNumber),
+        ("\"$9\"", "a > $10", Cause::NotNumber),
+        ("5", "a < 1,000", Cause::LiteralNotNumber),
+        ("{}", "a > 1 or b = 2", Cause::Object),
+        ("1", "key > 1", Cause::Binary),
+        ("None", "b = 1", Cause::InvalidJson),
+        ("[1NaN]", "b = 1", Cause::InvalidJson),
+        ("1,\"value\":90", "value > 80", Cause::HiddenField),
+        ("1,\"key\":\"C\"", "key = C", Cause::HiddenField),
+    ] {
+        let expected = (false, Some(cause));
+        assert_eq!(judge_field(filter, json), expected, "{json}: {filter}");
+    }
 }

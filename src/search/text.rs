@@ -57,13 +57,23 @@ pub(crate) struct Needle {
     readings: Vec<(Prefilter, Finder<'static>)>,
     /// The bytes that it spells, if it is hex.
     hex: Option<Finder<'static>>,
+    keeps_spaces: bool,
 }
 
 impl Needle {
     pub(crate) fn new(text: &str) -> Self {
+        Self::with_spacing(text, false)
+    }
+
+    /// With `keeps_spaces`, whitespace must match exactly.
+    pub(super) fn with_spacing(text: &str, keeps_spaces: bool) -> Self {
         let mut readings = Vec::from([true, false].map(|unescapes| {
             let mut normalized = Vec::new();
-            normalize(text.as_bytes(), unescapes, |byte, _| normalized.push(byte));
+            let rules = Rules {
+                unescapes,
+                keeps_spaces,
+            };
+            normalize(text.as_bytes(), rules, |byte, _| normalized.push(byte));
             normalized
         }));
         readings.dedup();
@@ -71,6 +81,7 @@ impl Needle {
         let compile = |text: &Vec<u8>| (Prefilter::new(text), Finder::new(text).into_owned());
         Self {
             readings: readings.iter().map(compile).collect(),
+            keeps_spaces,
             hex: parse_hex(text).map(|bytes| Finder::new(&bytes).into_owned()),
         }
     }
@@ -84,9 +95,13 @@ impl Needle {
             }
             for unescapes in [true, false] {
                 scratch.clear();
-                normalize(bytes, unescapes, |byte, _| scratch.push(byte));
+                let rules = Rules {
+                    unescapes,
+                    keeps_spaces: self.keeps_spaces,
+                };
+                normalize(bytes, rules, |byte, _| scratch.push(byte));
                 if let Some(start) = finder.find(scratch) {
-                    return Some(source_range(bytes, unescapes, start..start + length));
+                    return Some(source_range(bytes, rules, start..start + length));
                 }
                 if memchr(b'\\', bytes).is_none() {
                     break;
@@ -123,10 +138,17 @@ pub(super) fn fold_case(character: char) -> char {
     }
 }
 
+/// How text is normalized.
+#[derive(Clone, Copy)]
+struct Rules {
+    unescapes: bool,
+    keeps_spaces: bool,
+}
+
 /// Maps a range of the normalized text back to `bytes`.
-fn source_range(bytes: &[u8], unescapes: bool, normalized: Range<usize>) -> Range<usize> {
+fn source_range(bytes: &[u8], rules: Rules, normalized: Range<usize>) -> Range<usize> {
     let (mut index, mut range) = (0, 0..0);
-    normalize(bytes, unescapes, |_, source| {
+    normalize(bytes, rules, |_, source| {
         if index == normalized.start {
             range.start = source.start;
         }
@@ -139,19 +161,19 @@ fn source_range(bytes: &[u8], unescapes: bool, normalized: Range<usize>) -> Rang
 }
 
 /// Emits each byte of the normalized text with its source. Whitespace becomes one space, or none at the ends and beside JSON's punctuation.
-fn normalize(bytes: &[u8], unescapes: bool, mut emit: impl FnMut(u8, Range<usize>)) {
+fn normalize(bytes: &[u8], rules: Rules, mut emit: impl FnMut(u8, Range<usize>)) {
     work::charge(bytes.len() * WORK_PER_BYTE);
     let (mut at, mut has_space, mut follows_punctuation) = (0, false, true);
     while let Some(rest @ [first, ..]) = bytes.get(at..) {
         let decoded = match first {
-            b'\\' if unescapes => unescape(rest).or(Some(('\\', 1))),
+            b'\\' if rules.unescapes => unescape(rest).or(Some(('\\', 1))),
             0..=0x7f => Some((char::from(*first), 1)),
             _ => first_character(rest),
         };
         let start = at;
         at += decoded.map_or(1, |(_, length)| length);
         let character = decoded.map_or(char::REPLACEMENT_CHARACTER, |(character, _)| character);
-        if character.is_whitespace() {
+        if character.is_whitespace() && !rules.keeps_spaces {
             has_space = true;
             continue;
         }

@@ -11,6 +11,7 @@ use crate::record::Record;
 use crate::schema::{Language, Style};
 
 use super::decoder::{Decoded, Decoder, Part, integer, is_like_integer};
+use super::path::Walk;
 use super::text::Needle;
 
 /// The bytes of an excerpt: before the match, of the match, and after it.
@@ -28,26 +29,53 @@ pub(crate) trait Schemas {
     fn describe(&self, _part: Part, _object: &mut Object<'_>) {}
 }
 
+/// The schema languages that have several forms in JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Avro,
+    Protobuf,
+    Other,
+}
+
+/// The styles of the `schema` module, which a build may lack.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Form {
+    Standard,
+    Defaults,
+    Dates,
+    Table,
+}
+
 /// A record whose key and value are decoded when they are first needed.
 pub(crate) struct View<'r> {
+    pub(super) partition: u32,
+    pub(super) offset: i64,
     pub(crate) record: Record<'r>,
     decoders: [Decoder; 2],
     #[cfg(feature = "schemas")]
     schemas: Option<&'r dyn Schemas>,
+    /// For each part, its forms other than the standard one.
     #[cfg(feature = "schemas")]
-    with_defaults: [OnceCell<Option<String>>; 2],
+    forms: [[OnceCell<Option<String>>; 3]; 2],
     decoded: [OnceCell<Decoded>; 2],
 }
 
 impl<'r> View<'r> {
-    pub(crate) fn new(record: Record<'r>, decoders: [Decoder; 2]) -> Self {
+    pub(crate) fn new(
+        partition: u32,
+        offset: i64,
+        record: Record<'r>,
+        decoders: [Decoder; 2],
+    ) -> Self {
         Self {
+            partition,
+            offset,
             record,
             decoders,
             #[cfg(feature = "schemas")]
             schemas: None,
             #[cfg(feature = "schemas")]
-            with_defaults: Default::default(),
+            forms: Default::default(),
             decoded: Default::default(),
         }
     }
@@ -79,30 +107,47 @@ impl<'r> View<'r> {
         })
     }
 
-    /// The content, with the fields that Protobuf leaves out for having their default value.
-    pub(super) fn with_defaults(&self, part: Part) -> Option<&[u8]> {
+    pub(super) fn encoding(&self, part: Part) -> Encoding {
         #[cfg(feature = "schemas")]
-        if let Some(schemas) = self.schemas
-            && schemas.language(part) == Some(Language::Protobuf)
-        {
-            let decode = || schemas.decode(part, Style::Defaults)?.ok();
-            if let Some(json) = part
-                .select(self.with_defaults.each_ref())
-                .get_or_init(decode)
-            {
-                return Some(json.as_bytes());
+        match self.schemas.and_then(|it| it.language(part)) {
+            Some(Language::Avro) => return Encoding::Avro,
+            Some(Language::Protobuf) => return Encoding::Protobuf,
+            _ => {}
+        }
+        Encoding::Other
+    }
+
+    /// The content in one of its schema's forms.
+    pub(super) fn content_as(&self, part: Part, form: Form) -> Option<Content<'_>> {
+        #[cfg(feature = "schemas")]
+        if self.encoding(part) != Encoding::Other {
+            let [defaults, dates, table] = part.select(self.forms.each_ref());
+            let (cache, style) = match form {
+                Form::Standard => return self.content(part),
+                Form::Defaults => (defaults, Style::Defaults),
+                Form::Dates => (dates, Style::Dates),
+                Form::Table => (table, Style::Table),
+            };
+            if let Some(json) = cache.get_or_init(|| self.schemas?.decode(part, style)?.ok()) {
+                return Some(Content::new(json.as_bytes()));
             }
         }
-        Some(self.content(part)?.bytes)
+        self.content(part)
+    }
+
+    /// Whether an export or the decoded JSON has this path.
+    pub(super) fn has_field(&self, part: Part, path: &[String]) -> bool {
+        let is_in = |form| {
+            let json = self.content_as(part, form).map_or(&[][..], |it| it.bytes);
+            let accepts = |_: &[u8]| true;
+            Walk { json, accepts }.find(path).is_some()
+        };
+        is_in(Form::Table) || self.encoding(part) == Encoding::Avro && is_in(Form::Standard)
     }
 
     /// The content as a table shows it.
     pub(super) fn for_table(&self, part: Part) -> Option<Cow<'_, [u8]>> {
-        #[cfg(feature = "schemas")]
-        if let Some(Ok(json)) = self.schemas.and_then(|it| it.decode(part, Style::Table)) {
-            return Some(json.into_bytes().into());
-        }
-        let content = self.content(part)?;
+        let content = self.content_as(part, Form::Table)?;
         if content.has_hex_decoder {
             return Some(
                 hex_pairs(content.bytes)

@@ -223,3 +223,50 @@ fn a_mistaken_filter_is_explained() {
     let unquoted = consume(&broker, &["--filter", "a = Trinidad and Tobago"]).err;
     assert!(unquoted.contains("in double quotes"), "{unquoted}");
 }
+
+#[test]
+fn unjudged_records_are_reported_once_and_at_once_when_following() {
+    let broker = broker_with("{}\n{\"n\":\"\\u001bx\"}\n{\"n\":\"y\"}\n{\"n\":5}");
+    let done = consume(&broker, &["--filter", "n > 3"]);
+    assert_eq!((done.code, done.err.lines().count()), (0, 1), "{done:?}");
+    let report = r"could not judge 2 records, first t/0 offset 1: n is '\x1bx'";
+    assert!(done.err.contains(report), "{done:?}");
+    let flags = ["consume", "t", "-f", "--filter", "n > 5", "--count", "1"];
+    let mut follower = spawn(&broker, &flags);
+    assert!(crate::told(&mut follower).contains("could not judge t/0 offset 1"));
+    run_with_input(&broker, &["produce", "t"], b"{\"n\":6}").good();
+    assert!(ended(follower).err.contains("2 records in all"));
+}
+
+#[test]
+fn a_name_that_hides_a_field_gets_a_hint() {
+    let broker = broker_with(r#"{"timestamp":1,"value":90}"#);
+    let filtered = consume(&broker, &["--filter", "value > 80"]);
+    assert!(filtered.err.contains("write value.value"), "{filtered:?}");
+    let export = |columns| consume(&broker, &["--as", "csv", "--columns", columns]).err;
+    assert!(export("timestamp").contains("write value.timestamp"));
+    assert_eq!(export("timestamp,value.timestamp,offset"), "");
+}
+
+#[test]
+fn avro_matches_both_as_exported_and_as_decoded() {
+    let schema = r#"{"type":"record","name":"R","fields":[
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
+        {"name":"due","type":["string",{"type":"long","logicalType":"timestamp-millis"}]},
+        {"name":"data","type":"bytes"},
+        {"name":"either","type":["int","string"]}]}"#;
+    let value = r#"{"at":5000,"due":{"long":5000},"data":"abc","either":{"string":"x"}}"#;
+    let broker = broker_with_schema("s.avsc", schema, value);
+    for (yes, no) in [
+        ("at < 1970-01-02", "at > 1970-01-02"),
+        ("at > 4999", "at != 5000 or at > 5000"),
+        ("due.long < 1970-01-02", "due.long != 5000"),
+        ("data = abc and data = YWJj", "data != abc or data != YWJj"),
+        ("either = x and either.string = x", "either contains ring"),
+    ] {
+        let search = |filter| consume(&broker, &["--filter", filter, "--decode"]);
+        assert_eq!(search(yes).good().trim(), value, "{yes}");
+        let nothing = "mini-broker: the filter found no match in 1 record\n";
+        assert_eq!(search(no).err, nothing, "{no}");
+    }
+}

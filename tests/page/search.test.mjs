@@ -117,6 +117,14 @@ test('a condition that is typed into Search gets a pointer to Filter', async () 
   await page.getByText('type the condition into Filter').waitFor();
 });
 
+test('a filter reads JSON with NaN, and reports the records that it could not judge', async () => {
+  await broker.say('PUT orders {"tip":NaN,"amount":7}');
+  await broker.say('PUT orders {"amount":"<b>9</b>"}');
+  await open('#/topic/orders/records?filter=amount>5&columns=amount');
+  await lists(3, ['7']);
+  await page.getByText("could not judge 1 record, such as 0 / 1: amount is '<b>9</b>'").waitFor();
+});
+
 test('a header that is a binary integer is shown, filtered and found as its number', async () => {
   await broker.produce('orders', 'first', 'x', [['attempts', Buffer.from('00000003', 'hex')]]);
   await broker.produce('orders', 'second', 'x', [['attempts', Buffer.from('00000000000000c8', 'hex')]]);

@@ -8,6 +8,7 @@ use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser}
 use crate::api::OffsetSpec;
 use crate::cli::Failure;
 use crate::cli::online::{self, Connect};
+use crate::clock::{Clock, SystemClock};
 use crate::protocol::line::Form;
 use crate::record::Isolation;
 use crate::search::{Column, Filter, Part, parse_filter};
@@ -41,7 +42,7 @@ pub struct Args {
     ///
     /// A condition names a field of the JSON or decoded value (`address.city`), `key`, `value` or `header.NAME`. Its operator is one of `=`, `!=`,
     /// `<`, `<=`, `>`, `>=`, `contains`, `not contains`, `exists` and `missing`. Join conditions with `and` and `or`.
-    #[arg(long, value_name = "FILTER", value_parser = |text: &str| parse_filter(text).map(Arc::new))]
+    #[arg(long, value_name = "FILTER", value_parser = filter)]
     #[arg(help_heading = "Which records")]
     pub(super) filter: Option<Arc<Filter>>,
 
@@ -173,10 +174,13 @@ impl Args {
     }
 
     /// Whether the output or the filter needs this part decoded.
-    pub(super) fn decodes(&self, part: Part) -> bool {
+    pub(super) fn decodes(&self, part: Part, has_key: bool) -> bool {
         self.is_csv()
             || self.decode && (part == Part::Value || !self.prints(Form::Value))
-            || self.filter.as_ref().is_some_and(|it| it.reads(part))
+            || self
+                .filter
+                .as_ref()
+                .is_some_and(|it| it.reads(part, has_key))
     }
 
     pub(super) fn decodes_any(&self) -> bool {
@@ -212,6 +216,10 @@ Examples:
   mini-broker consume orders --as csv > orders.csv             a table for a spreadsheet
   mini-broker consume orders --group billing --follow          a share of the records, until Ctrl-C
   mini-broker consume jobs --queue workers --exec ./job -j 4   a command for each record, with retries";
+
+fn filter(text: &str) -> Result<Arc<Filter>, String> {
+    parse_filter(text, SystemClock::new().now().wall_ms).map(Arc::new)
+}
 
 fn script() -> impl TypedValueParser<Value = OsString> {
     OsStringValueParser::new().try_map(|script| {

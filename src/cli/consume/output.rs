@@ -32,6 +32,10 @@ pub(super) struct Counts {
     plain: u64,
     /// Keys and values that failed to decode.
     failed: u64,
+    /// Records that the filter could not judge.
+    unjudged: u64,
+    /// The first of them, with the reason, unless that has been reported.
+    unjudged_example: Option<String>,
 }
 
 impl<'a> Run<'a> {
@@ -44,15 +48,15 @@ impl<'a> Run<'a> {
             self.look_up(record, Part::Key)?,
             self.look_up(record, Part::Value)?,
         ];
-        let view = View::new(content(record), [search::Decoder::Auto; 2]).with_schemas(&encoded);
-        self.unseen_fields.retain(|field| !field.is_in(&view));
-        let filter = self.args.filter.as_ref();
-        if filter.is_some_and(|it| !it.matches(&view, &mut Vec::new(), &mut self.scratch)) {
+        let decoders = [search::Decoder::Auto; 2];
+        let view = View::new(record.partition, record.offset, content(record), decoders)
+            .with_schemas(&encoded);
+        if !self.passes_filter(record, &view) {
             self.report_failures(record, &view);
             return Ok(true);
         }
         if let Some(table) = &mut self.table {
-            let row = Row::new(record.partition, record.offset, &view);
+            let row = Row::new(&view);
             table.push(row, record.header_block, &mut self.out);
             self.report_failures(record, &view);
         } else if self.args.decode {
@@ -75,6 +79,27 @@ impl<'a> Run<'a> {
         Ok(self.left != Some(0))
     }
 
+    fn passes_filter(&mut self, record: &Fetched<'_>, view: &View<'_>) -> bool {
+        let Some(filter) = &self.args.filter else {
+            return true;
+        };
+        self.unseen_fields.retain(|field| !field.is_in(view));
+        let result = filter.judge(view, &mut self.meanings, &mut Vec::new(), &mut self.scratch);
+        self.counts.unjudged += u64::from(result.doubt.is_some());
+        if let Some(doubt) = result.doubt.filter(|_| self.counts.unjudged == 1) {
+            let (topic, partition, offset) = (self.topic, record.partition, record.offset);
+            let example = format!("{topic}/{partition} offset {offset}: {}", doubt.reason());
+            // A follower may never get to its summary.
+            if self.args.follow {
+                self.progress
+                    .tell(&format!("the filter could not judge {example}"));
+            } else {
+                self.counts.unjudged_example = Some(example);
+            }
+        }
+        result.is_match
+    }
+
     /// The key or value with its schema, if it names one and is to be decoded.
     fn look_up<'r>(&mut self, record: &Fetched<'r>, part: Part) -> Result<Option<Encoded<'r>>, Stop>
     where
@@ -82,7 +107,8 @@ impl<'a> Run<'a> {
     {
         let args = self.args;
         let message = part.select([&args.key_message, &args.message]).as_deref();
-        while let Some(decoder) = self.decoder.as_mut().filter(|_| args.decodes(part)) {
+        let is_needed = args.decodes(part, record.key.is_some());
+        while let Some(decoder) = self.decoder.as_mut().filter(|_| is_needed) {
             match decoder.look_up(record, part, args.context.as_deref(), message) {
                 Ok(encoded) => {
                     if let Some(warning) = encoded.as_ref().and_then(|it| decoder.new_warning(it)) {
@@ -192,7 +218,7 @@ impl<'a> Run<'a> {
     pub(super) fn flush(&mut self) -> Result<(), Stop> {
         if let Some(table) = &mut self.table {
             table.flush(&mut self.out);
-            if let Some(warning) = table.take_overflow_warning() {
+            for warning in table.take_warnings() {
                 self.progress.tell(&warning);
             }
         }
@@ -229,6 +255,14 @@ impl<'a> Run<'a> {
                 "keys and values that could not be decoded: {}",
                 counts.failed
             ));
+        }
+        let unjudged = counted(counts.unjudged, "record");
+        if let Some(example) = &counts.unjudged_example {
+            notes.push(format!(
+                "the filter could not judge {unjudged}, first {example}"
+            ));
+        } else if counts.unjudged > 1 {
+            notes.push(format!("the filter could not judge {unjudged} in all"));
         }
         if is_complete && counts.printed == 0 && counts.read > 0 {
             notes.push(format!(

@@ -23,6 +23,7 @@ pub(in crate::schema) fn decode(
         types,
         input,
         is_for_table: style == Style::Table,
+        has_iso_dates: matches!(style, Style::Dates | Style::Table),
         out: String::new(),
         bytes_max,
     };
@@ -41,6 +42,7 @@ struct Decoder<'a> {
     types: &'a Types,
     input: &'a [u8],
     is_for_table: bool,
+    has_iso_dates: bool,
     out: String,
     bytes_max: usize,
 }
@@ -94,7 +96,7 @@ impl<'a> Decoder<'a> {
                 if matches!(of.kind, Kind::Int) && i32::try_from(value).is_err() {
                     refuse!("{value} is too large for an int");
                 }
-                let logical = of.logical.filter(|_| self.is_for_table);
+                let logical = of.logical.filter(|_| self.has_iso_dates);
                 match logical.and_then(|logical| logical.iso_text(value)) {
                     Some(text) => json::write_string(text.chars(), &mut self.out),
                     None => _ = write!(self.out, "{value}"),

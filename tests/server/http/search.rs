@@ -310,3 +310,20 @@ fn wrong_parameters_are_named() {
         );
     }
 }
+
+#[test]
+fn a_cursor_keeps_the_meaning_of_a_filters_names_and_ages() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir.path().join("data"), NO_SYNC);
+    let first = r#"PUT t {"offset":9,"at":"1970-01-01"}"#;
+    send_all(&mut server.client(), &[first, "PUT t {}"]);
+    let query = "order=oldest&max=1&filter=offset > 0";
+    assert_eq!(found(&server, query, "offset"), [0]);
+    let newest_first = request(&server, "filter=offset > 0");
+    assert_eq!(newest_first["covered"]["unjudged"], 1);
+    let reason = newest_first["unjudged"]["reason"].as_str().unwrap();
+    assert!(reason.contains("write value.offset"), "{reason}");
+    assert_eq!(request(&server, "filter=at > -1h")["records"], json!([]));
+    let begun_in_1970 = request(&server, "filter=at > -1h&cursor=n_0.0.2~0.0.0");
+    assert_eq!(begun_in_1970["records"][0]["offset"], 0);
+}

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
 
+use crate::search::Meanings;
+
 /// Offsets of one partition that are still to be searched.
 #[derive(Debug, Clone)]
 pub(super) struct Span {
@@ -65,17 +67,44 @@ impl Order {
     }
 }
 
-/// Written as `ORDER.SINCE.UNTIL`, then `_PARTITION.START.END.RANK` for each span.
+/// What a filter must remember between requests.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct FilterState {
+    /// The time of the first request, from which an age counts back.
+    pub(super) started_ms: i64,
+    pub(super) meanings: Meanings,
+}
+
+impl FilterState {
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.splitn(3, '.');
+        Some(Self {
+            started_ms: numbers.next()?.parse().ok()?,
+            meanings: Meanings {
+                columns: numbers.next()?.parse().ok()?,
+                fields: numbers.next()?.parse().ok()?,
+            },
+        })
+    }
+}
+
+/// Written as `ORDER.SINCE.UNTIL`, then `_PARTITION.START.END.RANK` for each span, and
+/// `~STARTED.COLUMNS.FIELDS` if the filter has state.
 #[derive(Debug, Clone)]
 pub(super) struct Cursor {
     pub(super) order: Order,
     /// The first request fixes these, so that `-5m` does not move.
     pub(super) timestamps: RangeInclusive<i64>,
     pub(super) spans: Vec<Span>,
+    pub(super) filter: Option<FilterState>,
 }
 
 impl Cursor {
     pub(super) fn parse(text: &str) -> Option<Self> {
+        let (text, filter) = match text.split_once('~') {
+            Some((text, state)) => (text, Some(FilterState::parse(state)?)),
+            None => (text, None),
+        };
         let mut parts = text.split('_');
         let mut header = parts.next()?.splitn(3, '.');
         let letter = header.next()?;
@@ -85,6 +114,7 @@ impl Cursor {
             order: orders.into_iter().find(|order| order.letter() == letter)?,
             timestamps: time(i64::MIN)?..=time(i64::MAX)?,
             spans: parts.map(Span::parse).collect::<Option<_>>()?,
+            filter,
         })
     }
 
@@ -115,6 +145,10 @@ impl fmt::Display for Cursor {
             if span.rank != i64::MAX && !span.offsets.is_empty() {
                 write!(f, ".{}", span.rank)?;
             }
+        }
+        if let Some(state) = self.filter {
+            let Meanings { columns, fields } = state.meanings;
+            write!(f, "~{}.{columns}.{fields}", state.started_ms)?;
         }
         Ok(())
     }

@@ -110,6 +110,8 @@ struct Search {
     match_bytes_max: usize,
     work: usize,
     covered: Covered,
+    /// The partition and offset of a record that the filter could not judge, and the reason.
+    unjudged: Option<(u32, i64, String)>,
     lost: Vec<(u32, Range<i64>)>,
 }
 
@@ -162,6 +164,7 @@ impl Search {
             match_bytes_max: allowance.unwrap_or(usize::MAX).clamp(1, MATCH_BYTES_MAX),
             work: 0,
             covered: Covered::default(),
+            unjudged: None,
             lost: Vec::new(),
         };
         Step::Continue(Box::new(search), Event::NextTurn)
@@ -245,21 +248,24 @@ impl Search {
             }
             let mut covered = Covered::of(&stored.record);
             work::charge(work::ITEM + stored.record.headers.len());
-            if self
-                .plan
-                .cursor
-                .timestamps
-                .contains(&stored.record.timestamp)
-            {
+            let cursor = &mut self.plan.cursor;
+            if cursor.timestamps.contains(&stored.record.timestamp) {
                 #[cfg(feature = "schemas")]
                 let schemas = match self.schemas.load(topic, stored.record, decoders, context) {
                     Ok(schemas) => schemas,
                     Err(event) => return Ok(Continue(event)),
                 };
-                let view = View::new(stored.record, decoders);
+                let view = View::new(partition, stored.offset, stored.record, decoders);
                 #[cfg(feature = "schemas")]
                 let view = view.with_schemas(&schemas);
-                if let Some(highlights) = query.evaluate(&view, &mut self.scratch) {
+                let mut highlights = Vec::new();
+                let result = query.evaluate(&view, cursor, &mut highlights, &mut self.scratch);
+                if let Some(doubt) = result.doubt {
+                    covered.unjudged = 1;
+                    let example = || (partition, stored.offset, doubt.reason());
+                    self.unjudged.get_or_insert_with(example);
+                }
+                if result.is_match {
                     let caller = &mut context.caller;
                     let json = encode(query, partition, &stored, &view, &highlights, caller)?;
                     self.match_bytes += json.len();
@@ -310,8 +316,16 @@ impl Search {
                     covered.number("records", self.covered.records);
                     covered.number("bytes", self.covered.bytes);
                     covered.number("undecoded", self.covered.undecoded);
+                    covered.number("unjudged", self.covered.unjudged);
                 });
-            if let Some(follow) = &self.plan.follow {
+            if let Some((partition, offset, reason)) = &self.unjudged {
+                object.object("unjudged", |example| {
+                    example.number("partition", *partition);
+                    example.number("offset", *offset).text("reason", reason);
+                });
+            }
+            if let Some(follow) = &mut self.plan.follow {
+                follow.filter = cursor.filter;
                 object.text("follow", &follow.to_string());
             }
             write_offline(self.plan.offline, object);
@@ -345,7 +359,7 @@ fn encode<F: Fs>(
     let mut out = Vec::new();
     json::object(&mut out, |object| {
         if query.wants_cells {
-            let row = Row::new(partition, stored.offset, view);
+            let row = Row::new(view);
             object.value("cells", |out| row.write_cells(out));
             return;
         }

@@ -11,14 +11,14 @@ use crate::api::{
 };
 use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::search::{Decoder, Filter, Highlight, Needle, View, parse_filter};
+use crate::search::{Decoder, Filter, Highlight, Judgement, Meanings, Needle, View, parse_filter};
 use crate::session::http::Input;
 use crate::session::http::fault::Fault;
 use crate::session::http::parameters::{self, Value};
 use crate::session::http::records::{RECORDS_DEFAULT, RECORDS_MAX, WAIT_MS_MAX};
 use crate::session::target;
 
-use super::cursor::{Cursor, Order, Span};
+use super::cursor::{Cursor, FilterState, Order, Span};
 use crate::ordered::{CollectTree, SharedSort};
 
 /// A newest-first search that ends at a time begins so many offsets after it, over all partitions. Later offsets can hold only records that
@@ -30,6 +30,8 @@ pub(super) struct Query {
     pub(super) topic: Vec<u8>,
     text: Option<Needle>,
     filter: Option<Filter>,
+    /// The time from which an age in the filter counts back.
+    started_ms: i64,
     pub(super) decoders: [Decoder; 2],
     pub(super) max: usize,
     /// Whether long keys, values and headers are sent in full.
@@ -89,7 +91,10 @@ impl Query {
         let decoder = |name: Value<'_>| {
             Decoder::parse(name.as_deref().unwrap_or(b"auto")).map_err(Fault::bad)
         };
-        let filter = trimmed(filter).as_deref().map(parse_filter);
+        let cursor = parse_cursor(trimmed(cursor), input.body)?;
+        let state = cursor.as_ref().and_then(|cursor| cursor.filter);
+        let started_ms = state.map_or(now.wall_ms, |state| state.started_ms);
+        let filter = trimmed(filter).map(|text| parse_filter(&text, started_ms));
         let max = parameters::number("max", max, 1..=RECORDS_MAX)?.unwrap_or(RECORDS_DEFAULT);
         let wait = parameters::number("wait", wait, 0..=WAIT_MS_MAX)?;
         let is_oldest = is_second("order", order.as_deref(), ["newest", "oldest"])?;
@@ -113,24 +118,32 @@ impl Query {
             },
             from: parse_bound(from.as_deref().unwrap_or(b"earliest"), now)?,
             to: parse_bound(to.as_deref().unwrap_or(b"latest"), now)?,
-            cursor: parse_cursor(trimmed(cursor), input.body)?,
+            started_ms,
+            cursor,
         })
     }
 
-    /// The places at which a record matches, or `None` if it does not.
+    /// If the record matches, `highlights` gets the places that decided it.
     pub(super) fn evaluate<'v>(
         &self,
         view: &'v View<'_>,
+        cursor: &mut Cursor,
+        highlights: &mut Vec<Highlight<'v>>,
         scratch: &mut Vec<u8>,
-    ) -> Option<Vec<Highlight<'v>>> {
-        let mut highlights = Vec::new();
-        if let Some(needle) = &self.text {
-            view.find(needle, &mut highlights, scratch);
-            highlights.first()?;
-        }
-        let filter = self.filter.as_ref();
-        let is_match = filter.is_none_or(|filter| filter.matches(view, &mut highlights, scratch));
-        is_match.then_some(highlights)
+    ) -> Judgement<'_> {
+        let is_match = self.text.as_ref().is_none_or(|needle| {
+            view.find(needle, highlights, scratch);
+            !highlights.is_empty()
+        });
+        let Some(filter) = self.filter.as_ref().filter(|_| is_match) else {
+            return Judgement {
+                is_match,
+                doubt: None,
+            };
+        };
+        let mut unused = FilterState::default();
+        let state = cursor.filter.as_mut().unwrap_or(&mut unused);
+        filter.judge(view, &mut state.meanings, highlights, scratch)
     }
 
     /// All offsets of the selected partitions, in order.
@@ -181,16 +194,22 @@ impl Query {
             _ => None,
         };
         let until = time(self.to).map_or(i64::MAX, |to| to.saturating_sub(1));
+        let has_state = self.filter.as_ref().is_some_and(Filter::has_state);
         let cursor = Cursor {
             order: self.order,
             timestamps: time(self.from).unwrap_or(i64::MIN)..=until,
             spans: Vec::new(),
+            filter: has_state.then_some(FilterState {
+                started_ms: self.started_ms,
+                meanings: Meanings::default(),
+            }),
         };
         let end = |span: &Span| Span::new(span.partition, span.offsets.end..span.offsets.end);
         let follow = Cursor {
             order: Order::Follow,
             timestamps: cursor.timestamps.clone(),
             spans: selected.iter().map(end).collect(),
+            filter: cursor.filter,
         };
         selected.retain(|span| span.width() > 0 && offline.binary_search(&span.partition).is_err());
         Ok(Plan {

@@ -24,6 +24,7 @@ pub(super) struct Covered {
     pub(super) records: usize,
     pub(super) bytes: usize,
     pub(super) undecoded: usize,
+    pub(super) unjudged: usize,
 }
 
 impl Covered {
@@ -31,7 +32,7 @@ impl Covered {
         Self {
             records: 1,
             bytes: record.payload_bytes(),
-            undecoded: 0,
+            ..Self::default()
         }
     }
 }
@@ -41,6 +42,7 @@ impl AddAssign for Covered {
         self.records += other.records;
         self.bytes += other.bytes;
         self.undecoded += other.undecoded;
+        self.unjudged += other.unjudged;
     }
 }
 

@@ -1,0 +1,360 @@
+//! Evaluates one condition on a record's key, headers or fields.
+
+use std::cmp::Ordering;
+
+use memchr::memmem;
+
+use crate::api::quoted;
+use crate::format::headers;
+use crate::work;
+
+use super::cells::timestamp_json;
+use super::decoder::Part;
+use super::doubt::{Cause, Doubt};
+use super::literal::{Kind, Literal};
+use super::path::{Walk, unquote, value_length};
+use super::text::Prefilter;
+use super::view::{Content, Encoding, Form, Highlight, View};
+
+#[derive(Debug, Clone)]
+pub(super) enum Subject {
+    /// With an empty path, the whole key or value.
+    Field(Part, Vec<String>),
+    Header(String),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operator {
+    Equal,
+    NotEqual,
+    Less,
+    AtMost,
+    Greater,
+    AtLeast,
+    Contains,
+    NotContains,
+    Exists,
+    Missing,
+}
+
+impl Operator {
+    pub(super) fn is_ordering(self) -> bool {
+        matches!(
+            self,
+            Self::Less | Self::AtMost | Self::Greater | Self::AtLeast
+        )
+    }
+
+    pub(super) fn tests_presence(self) -> bool {
+        matches!(self, Self::Exists | Self::Missing)
+    }
+}
+
+/// What a condition has seen of its subject in one record.
+#[derive(Default)]
+pub(super) struct Evidence<'v> {
+    /// The first value that meets the operator, or for a negative operator its opposite.
+    pub(super) found: Option<Highlight<'v>>,
+    exists: bool,
+    has_string: bool,
+    has_object: bool,
+    /// With the start of the value that caused it.
+    pub(super) doubt: Option<(Cause, String)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Condition {
+    /// The subject as the user wrote it, without quotes.
+    pub(super) name: String,
+    pub(super) subject: Subject,
+    pub(super) operator: Operator,
+    pub(super) literal: Literal,
+    /// For a field: what the JSON must contain to be worth parsing.
+    prefilter: Prefilter,
+}
+
+impl Condition {
+    pub(super) fn new(
+        name: String,
+        subject: Subject,
+        operator: Operator,
+        literal: Literal,
+    ) -> Self {
+        let is_spelled_out = match operator {
+            Operator::Equal => {
+                matches!(literal.kind, Kind::Text | Kind::Verbatim) && literal.base64.is_none()
+            }
+            Operator::Contains => !literal.text.contains('\\'),
+            _ => false,
+        };
+        let required = if is_spelled_out { &*literal.text } else { "" };
+        Self {
+            prefilter: Prefilter::new(required.as_bytes()),
+            name,
+            subject,
+            operator,
+            literal,
+        }
+    }
+
+    pub(super) fn is_met(&self, evidence: &Evidence<'_>) -> bool {
+        let is_found = evidence.found.is_some();
+        match self.operator {
+            Operator::Missing => !is_found,
+            Operator::NotEqual | Operator::NotContains => evidence.exists && !is_found,
+            _ => is_found,
+        }
+    }
+
+    pub(super) fn doubt(&self, cause: Cause, value: String) -> Doubt<'_> {
+        Doubt {
+            cause,
+            name: &self.name,
+            literal: &self.literal.text,
+            value,
+        }
+    }
+
+    pub(super) fn examine<'v>(&self, view: &'v View<'_>, scratch: &mut Vec<u8>) -> Evidence<'v> {
+        let (part, path) = match &self.subject {
+            Subject::Header(name) => return self.examine_headers(name, view, scratch),
+            Subject::Field(part, path) => (*part, path),
+        };
+        let mut evidence = self.examine_part(part, path, view, scratch);
+        if self.name == part.name() && may_have_field_named(part, view) {
+            let path = std::slice::from_ref(&self.name);
+            let field = self.examine_part(Part::Value, path, view, scratch);
+            let differs = evidence.doubt.is_some() || self.is_met(&field) != self.is_met(&evidence);
+            if differs && view.has_field(Part::Value, path) {
+                evidence.doubt = Some((Cause::HiddenField, String::new()));
+            }
+        }
+        evidence
+    }
+
+    /// Compares the record's own partition, offset or timestamp.
+    pub(super) fn examine_column<'v>(
+        &self,
+        view: &View<'_>,
+        scratch: &mut Vec<u8>,
+    ) -> Evidence<'v> {
+        let json = match (&*self.name, &self.literal.kind) {
+            ("partition", _) => view.partition.to_string(),
+            ("offset", _) => view.offset.to_string(),
+            // Milliseconds, as `--json` prints them. A year or seconds would match every record.
+            (_, Kind::Number(_)) if self.literal.text.len() > 10 => {
+                view.record.timestamp.to_string()
+            }
+            _ => timestamp_json(view.record.timestamp),
+        };
+        let mut evidence = Evidence::default();
+        if self.accepts_json(json.as_bytes(), &mut evidence, scratch) {
+            evidence.found = Some(Highlight::new(b"", 0..0, false));
+        }
+        evidence
+    }
+
+    fn examine_headers<'v>(
+        &self,
+        wanted: &str,
+        view: &'v View<'_>,
+        scratch: &mut Vec<u8>,
+    ) -> Evidence<'v> {
+        let mut evidence = Evidence::default();
+        evidence.found = headers(view.record.headers)
+            .filter(|(name, _)| name.eq_ignore_ascii_case(wanted.as_bytes()))
+            .find_map(|(name, value)| {
+                let (value, digits) = value.map(Content::of_header).unzip();
+                let is_accepted = match digits.flatten() {
+                    Some(digits) => {
+                        self.accepts_json(digits.as_bytes(), &mut evidence, scratch)
+                            || self.accepts(value, &mut Evidence::default(), scratch)
+                    }
+                    None => self.accepts(value, &mut evidence, scratch),
+                };
+                is_accepted.then(|| self.highlight(value, scratch).in_header(name))
+            });
+        evidence
+    }
+
+    /// An export and `--decode` print some values of a schema differently, and both must match.
+    fn examine_part<'v>(
+        &self,
+        part: Part,
+        path: &[String],
+        view: &'v View<'_>,
+        scratch: &mut Vec<u8>,
+    ) -> Evidence<'v> {
+        let encoding = view.encoding(part);
+        let mut read = |form, skips_objects| {
+            let content = view.content_as(part, form);
+            let json = content.map_or(&[][..], |content| content.bytes);
+            let mut evidence = if path.is_empty() {
+                self.examine_whole(content, skips_objects, scratch)
+            } else if encoding == Encoding::Avro || self.prefilter.may_match(json, scratch) {
+                self.examine_field(json, path, skips_objects, scratch)
+            } else {
+                Evidence::default()
+            };
+            evidence.found = evidence.found.map(|found| found.in_part(part));
+            evidence
+        };
+        match encoding {
+            Encoding::Avro => self.examine_avro(&mut read),
+            Encoding::Protobuf if !path.is_empty() && !self.operator.tests_presence() => {
+                let decoded = read(Form::Defaults, false);
+                // An export pads the fraction of a timestamp.
+                let Literal { text, kind, .. } = &self.literal;
+                let may_be_padded = matches!(kind, Kind::Verbatim) && text.contains(".0");
+                let exported = may_be_padded.then(|| read(Form::Table, false));
+                exported.filter(|it| it.found.is_some()).unwrap_or(decoded)
+            }
+            _ => read(Form::Standard, false),
+        }
+    }
+
+    /// Reads the exported form, and then Avro's JSON if that could differ: it has numbers for
+    /// times, text for bytes, and an object around the value of a union.
+    fn examine_avro<'v>(&self, read: &mut dyn FnMut(Form, bool) -> Evidence<'v>) -> Evidence<'v> {
+        let exported = read(Form::Table, false);
+        let (form, may_differ) = match self.literal.kind {
+            Kind::Time(_) | Kind::TimeOfDay(_) => (Form::Dates, false),
+            Kind::Number(_) => (Form::Standard, exported.has_string),
+            _ if self.operator.is_ordering() => (Form::Dates, false),
+            _ => (Form::Standard, exported.has_string || exported.has_object),
+        };
+        if exported.found.is_some() || exported.exists && !may_differ {
+            return exported;
+        }
+        let decoded = read(form, exported.exists && !exported.has_object);
+        if decoded.exists { decoded } else { exported }
+    }
+
+    fn examine_whole<'v>(
+        &self,
+        value: Option<Content<'v>>,
+        skips_objects: bool,
+        scratch: &mut Vec<u8>,
+    ) -> Evidence<'v> {
+        let mut evidence = Evidence::default();
+        let bytes = value.map(|value| value.bytes);
+        evidence.has_object = matches!(bytes, Some([b'{' | b'[', ..]));
+        let is_accepted = match bytes {
+            None if self.operator.tests_presence() => false,
+            Some([b'{', ..]) if skips_objects => false,
+            // A string that a schema has decoded, or that a JSON serializer wrote.
+            Some(json @ [b'"', ..]) if !value.is_some_and(Content::is_shown_as_hex) => {
+                json == self.literal.text.as_bytes() && self.accepts(value, &mut evidence, scratch)
+                    || self.accepts_json(json, &mut evidence, scratch)
+            }
+            _ => self.accepts(value, &mut evidence, scratch),
+        };
+        evidence.found = is_accepted.then(|| self.highlight(value, scratch));
+        evidence
+    }
+
+    fn examine_field<'v>(
+        &self,
+        json: &'v [u8],
+        path: &[String],
+        skips_objects: bool,
+        scratch: &mut Vec<u8>,
+    ) -> Evidence<'v> {
+        let mut evidence = Evidence::default();
+        let accepts = |value: &[u8]| {
+            !(skips_objects && value.starts_with(b"{"))
+                && self.accepts_json(value, &mut evidence, scratch)
+        };
+        let range = Walk { json, accepts }.find(path);
+        evidence.found = range.map(|range| Highlight::new(json, range, false));
+        let is_like_json = matches!(json.trim_ascii_start(), [b'{', ..] | [b'[', b'{', ..]);
+        if !evidence.exists && is_like_json && value_length(json).is_none() {
+            evidence.doubt = Some((Cause::InvalidJson, quoted(json)));
+        }
+        evidence
+    }
+
+    fn accepts_json(
+        &self,
+        json: &[u8],
+        evidence: &mut Evidence<'_>,
+        scratch: &mut Vec<u8>,
+    ) -> bool {
+        evidence.exists = true;
+        evidence.has_string |= json.starts_with(b"\"");
+        evidence.has_object |= json.starts_with(b"{");
+        let is_ordering = self.operator.is_ordering();
+        let is_search = matches!(self.operator, Operator::Contains | Operator::NotContains);
+        match json {
+            b"null" => self.accepts(None, evidence, scratch),
+            // The elements of an array are tried one by one.
+            [b'[', ..] if is_ordering || is_search => false,
+            // Python writes it for missing text too.
+            b"NaN" if is_search => false,
+            [b'{', ..] if is_ordering => {
+                evidence
+                    .doubt
+                    .get_or_insert_with(|| (Cause::Object, quoted(json)));
+                false
+            }
+            _ => self.accepts(Some(Content::new(&unquote(json))), evidence, scratch),
+        }
+    }
+
+    /// Whether one value meets the operator, or for a negative operator its opposite. `None` is
+    /// null.
+    fn accepts(
+        &self,
+        value: Option<Content<'_>>,
+        evidence: &mut Evidence<'_>,
+        scratch: &mut Vec<u8>,
+    ) -> bool {
+        let bytes = value.map_or(&[][..], |value| value.bytes);
+        work::charge(work::ITEM + bytes.len());
+        let (literal, mut cause) = (&self.literal, None);
+        let mut order = || literal.order_of(value?.bytes, &mut cause);
+        let is_accepted = match self.operator {
+            Operator::Exists | Operator::Missing => true,
+            Operator::Less => order().is_some_and(Ordering::is_lt),
+            Operator::AtMost => order().is_some_and(Ordering::is_le),
+            Operator::Greater => order().is_some_and(Ordering::is_gt),
+            Operator::AtLeast => order().is_some_and(Ordering::is_ge),
+            Operator::Equal | Operator::NotEqual => {
+                value.map_or(literal.is_null(), |value| literal.equals(value, &mut cause))
+            }
+            Operator::Contains | Operator::NotContains => value.is_some_and(|value| {
+                literal.text.is_empty() || value.find(&literal.needle, scratch).is_some()
+            }),
+        };
+        evidence.exists = true;
+        // An accepted element decides for its array, whatever the earlier ones were.
+        if is_accepted || evidence.doubt.is_none() {
+            evidence.doubt = cause.map(|cause| (cause, quoted(bytes)));
+        }
+        is_accepted
+    }
+
+    /// Highlights a whole key, value or header that was accepted, or the text that it contains.
+    fn highlight<'v>(&self, value: Option<Content<'v>>, scratch: &mut Vec<u8>) -> Highlight<'v> {
+        let value = value.unwrap_or(Content::new(b""));
+        let contained = (self.operator == Operator::Contains)
+            .then(|| value.find(&self.literal.needle, scratch));
+        contained.flatten().unwrap_or_else(|| {
+            Highlight::new(value.bytes, 0..value.bytes.len(), value.is_shown_as_hex())
+        })
+    }
+}
+
+/// A quick test for a field named `key` or `value`. It does not decode the value of a record that
+/// has a key, which would slow down every search for a key.
+fn may_have_field_named(part: Part, view: &View<'_>) -> bool {
+    let json = if part == Part::Key && view.record.key.is_some() {
+        view.record.value
+    } else {
+        view.content_as(Part::Value, Form::Table)
+            .map(|content| content.bytes)
+    };
+    let json = json.unwrap_or_default();
+    work::charge(json.len() / 4);
+    memmem::find(json, part.select(["\"key\"", "\"value\""]).as_bytes()).is_some()
+}

@@ -1,0 +1,68 @@
+//! Why a filter could not judge a record, and what the user can do about it.
+
+use crate::api::quoted;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    NotNumber,
+    NotTime,
+    LiteralNotNumber,
+    LiteralNotTime,
+    GuessedUnit,
+    Binary,
+    Object,
+    InvalidJson,
+    /// `key` or `value` is also the name of a field, which would give another result.
+    HiddenField,
+    /// `partition`, `offset` or `timestamp` turns out to be the name of a field.
+    LateField,
+}
+
+/// A condition whose result for one record may not be what the user means.
+#[derive(Debug)]
+pub(crate) struct Doubt<'f> {
+    pub(super) cause: Cause,
+    pub(super) name: &'f str,
+    pub(super) literal: &'f str,
+    /// The start of the record's value, escaped.
+    pub(super) value: String,
+}
+
+impl Doubt<'_> {
+    /// The cause and the remedy.
+    pub(crate) fn reason(&self) -> String {
+        let [name, literal] = [self.name, self.literal].map(|text| quoted(text.as_bytes()));
+        let value = &self.value;
+        let as_text = "match such text with contains, or exclude it with !=";
+        match self.cause {
+            Cause::NotNumber => {
+                format!("{name} is '{value}', which is not a plain number; {as_text}")
+            }
+            Cause::NotTime => {
+                format!("{name} is '{value}', which is not a date such as 2026-01-31; {as_text}")
+            }
+            Cause::LiteralNotNumber => format!(
+                "{name} is the number {value}, but '{literal}' is neither a number nor a time; write it as 1234.5, 2026-01-31 or -1h"
+            ),
+            Cause::LiteralNotTime => format!(
+                "{name} is the time {value}, but '{literal}' is not a time; write it as 2026-01-31, 2026-01-31 14:00 or -1h"
+            ),
+            Cause::GuessedUnit => format!(
+                "{name} is {value}, which was read as a time since 1970, but its unit is unclear; compare it with a number"
+            ),
+            Cause::Binary => format!(
+                "{name} is the binary data '{value}', which has no order; choose a decoder on the page, or compare its hex with ="
+            ),
+            Cause::Object => format!("{name} is the object '{value}'; name one of its fields"),
+            Cause::InvalidJson => format!(
+                "{name} cannot be read from '{value}', which is not valid JSON; search its text with `value contains` or `key contains`"
+            ),
+            Cause::HiddenField => format!(
+                "'{name}' means the record's whole {name}; for the field of that name, write value.{name}"
+            ),
+            Cause::LateField => format!(
+                "it has a field '{name}', but earlier records had none, so their own {name} was compared; for the field alone, write value.{name}"
+            ),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Compares one value with the right side of a condition.
+
+use std::cmp::Ordering;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::timestamp;
+
+use super::decimal::Decimal;
+use super::doubt::Cause;
+use super::instant;
+use super::path::value_length;
+use super::text::{Needle, fold_case, parse_hex};
+use super::view::Content;
+
+/// What a literal is compared as.
+#[derive(Debug)]
+pub(super) enum Kind {
+    Number(Decimal),
+    Time(i128),
+    TimeOfDay(i128),
+    /// A date in another notation than ISO 8601.
+    OtherDate,
+    Text,
+    /// Text that is matched as it is written.
+    Verbatim,
+}
+
+impl Kind {
+    /// For `=` and `!=` without quotes.
+    pub(super) fn of(text: &str) -> Self {
+        (Decimal::parse(text).map(Self::Number))
+            .or_else(|| timestamp::parse(text).map(Self::Time))
+            .or_else(|| instant::of_clock(text).map(Self::TimeOfDay))
+            .or_else(|| instant::resembles_date(text).then_some(Self::OtherDate))
+            .unwrap_or(Self::Text)
+    }
+
+    /// For `<` and its siblings, which take more forms.
+    pub(super) fn of_bound(text: &str, now_ms: i64) -> Self {
+        let time = instant::of_age(text, now_ms).or_else(|| instant::of_period(text));
+        (time.map(Self::Time))
+            .or_else(|| Decimal::parse_quantity(text).map(Self::Number))
+            .unwrap_or_else(|| Self::of(text))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Literal {
+    pub(super) text: String,
+    pub(super) kind: Kind,
+    pub(super) needle: Needle,
+    /// The bytes that an export writes as this text.
+    pub(super) base64: Option<Vec<u8>>,
+    hex: Option<Vec<u8>>,
+    is_quoted: bool,
+}
+
+impl Literal {
+    pub(super) fn new(text: String, kind: Kind, is_quoted: bool) -> Self {
+        let is_json = text.contains("\":")
+            || text.starts_with(['{', '[']) && value_length(text.as_bytes()) == Some(text.len());
+        let keeps_spaces = is_quoted && (!is_json || text.trim() != text);
+        let base64 = text.strip_prefix("base64:");
+        Self {
+            kind,
+            needle: Needle::with_spacing(&text, keeps_spaces),
+            base64: base64.and_then(|digits| STANDARD.decode(digits).ok()),
+            hex: parse_hex(&text),
+            is_quoted,
+            text,
+        }
+    }
+
+    pub(super) fn is_null(&self) -> bool {
+        !self.is_quoted && self.text.eq_ignore_ascii_case("null")
+    }
+
+    /// How the value compares with this. Sets `doubt` if they have no order, or an uncertain one.
+    /// Numbers may be in strings, as Protobuf's 64-bit integers are.
+    pub(super) fn order_of(&self, value: &[u8], doubt: &mut Option<Cause>) -> Option<Ordering> {
+        let Ok(value) = str::from_utf8(value) else {
+            *doubt = Some(Cause::Binary);
+            return None;
+        };
+        let order = match (&self.kind, Decimal::parse_quantity(value)) {
+            (Kind::Number(own), Some(number)) => Ok(number.compare(own)),
+            (Kind::Time(own), Some(_)) => return order_of_epoch(value, *own, doubt),
+            (_, Some(_)) => Err(Cause::LiteralNotNumber),
+            (_, None) => self.order_of_text(value),
+        };
+        // CSV and Python write these for a missing value.
+        *doubt = order.err().filter(|_| !matches!(value, "" | "NaN"));
+        order.ok()
+    }
+
+    fn order_of_text(&self, value: &str) -> Result<Ordering, Cause> {
+        let time = timestamp::parse(value).or_else(|| instant::of_period(value));
+        let as_text = || instant::sort_as_text(value, &self.text).then(|| value.cmp(&self.text));
+        match (&self.kind, time) {
+            (Kind::Time(own), Some(time)) => Ok(time.cmp(own)),
+            // The season 2012-13 follows 2011-12, which could be a month.
+            (Kind::Text, Some(_)) if value.len() < DATE_BYTES => {
+                as_text().ok_or(Cause::LiteralNotTime)
+            }
+            (_, Some(_)) => Err(Cause::LiteralNotTime),
+            (Kind::Number(_), None) => Err(Cause::NotNumber),
+            (Kind::Time(_), None) => {
+                let has_date = value.get(..DATE_BYTES).and_then(timestamp::parse).is_some();
+                let order = as_text().filter(|_| has_date || self.text.len() < DATE_BYTES);
+                order.ok_or(Cause::NotTime)
+            }
+            (Kind::TimeOfDay(own), None) => match instant::of_clock(value) {
+                Some(time) => Ok(time.cmp(own)),
+                // Durations and timetables go beyond 23:59.
+                None if value.len() == self.text.len() && value.contains(':') => {
+                    Ok(value.cmp(&self.text))
+                }
+                None => Err(Cause::NotTime),
+            },
+            (Kind::OtherDate, None) => as_text().ok_or(Cause::NotTime),
+            _ if value == "NaN" || is_formatted_number(&self.text) => Err(Cause::NotNumber),
+            _ => Ok(self.alphabetical_order(value)),
+        }
+    }
+
+    fn alphabetical_order(&self, value: &str) -> Ordering {
+        if self.is_quoted {
+            return value.cmp(&self.text);
+        }
+        let own = self.text.chars().map(fold_case);
+        value.chars().map(fold_case).cmp(own)
+    }
+
+    /// Sets `doubt` if the value could be the same number or time in another notation.
+    pub(super) fn equals(&self, value: Content<'_>, doubt: &mut Option<Cause>) -> bool {
+        let bytes = Some(value.bytes);
+        if self.hex.as_deref() == bytes && value.is_shown_as_hex()
+            || self.base64.as_deref() == bytes
+        {
+            return true;
+        }
+        let Ok(value) = str::from_utf8(value.bytes) else {
+            return false;
+        };
+        match &self.kind {
+            Kind::Number(own) => {
+                if let Some(number) = Decimal::parse(value) {
+                    return number.compare(own).is_eq();
+                }
+                let is_similar = is_formatted_number(value) || matches!(value, "true" | "false");
+                *doubt = is_similar.then_some(Cause::NotNumber);
+                false
+            }
+            Kind::Time(own) if Decimal::parse(value).is_some() => {
+                order_of_epoch(value, *own, doubt) == Some(Ordering::Equal)
+            }
+            Kind::Time(own) => {
+                let time = timestamp::parse(value);
+                *doubt =
+                    (time.is_none() && instant::resembles_date(value)).then_some(Cause::NotTime);
+                time == Some(*own)
+            }
+            Kind::TimeOfDay(own) => instant::of_clock(value) == Some(*own),
+            Kind::OtherDate if timestamp::parse(value).is_some() => {
+                *doubt = Some(Cause::LiteralNotTime);
+                false
+            }
+            _ => !self.is_null() && self.alphabetical_order(value).is_eq(),
+        }
+    }
+}
+
+const DATE_BYTES: usize = "2026-01-31".len();
+
+fn order_of_epoch(number: &str, other: i128, doubt: &mut Option<Cause>) -> Option<Ordering> {
+    let Some((time, is_plausible)) = instant::of_number(number) else {
+        *doubt = Some(Cause::NotTime);
+        return None;
+    };
+    *doubt = (!is_plausible).then_some(Cause::GuessedUnit);
+    Some(time.cmp(&other))
+}
+
+/// Whether the text is a number such as `1,000`, `$5` or `12%`.
+fn is_formatted_number(text: &str) -> bool {
+    const MARKS: [char; 7] = [',', ' ', '+', '%', '$', '€', '£'];
+    text.contains(MARKS) && Decimal::parse(&text.replace(MARKS, "")).is_some()
+}
