@@ -232,12 +232,29 @@ impl<F: Fs> Session<F> {
         self.flow.has_request &=
             !is_idle || used != input.len() || matches!(trigger, Trigger::Input);
         if is_idle && !self.flow.has_request && self.is_ended && !self.is_closing {
-            requests.client.end_of_input(&mut self.outbox);
-            if !requests.client.is_streaming() {
-                self.finish();
-            }
+            self.end_input(requests, input.get(used..).unwrap_or_default(), turn);
         }
         used
+    }
+
+    /// Closes after the last whole request, unless a stream continues. `rest` follows that request.
+    #[cold]
+    fn end_input<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        rest: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) {
+        if requests.client.is_truncated(rest) {
+            let profile = Profile::new(Asked::LineOther, Growth::Bounded);
+            let carried = Carried::new(P::NO_CALL, profile, rest.len());
+            self.step(requests, carried, None, rest, turn, P::refuse_truncated);
+            return;
+        }
+        requests.client.end_of_input(&mut self.outbox);
+        if !requests.client.is_streaming() {
+            self.finish();
+        }
     }
 
     /// Continues the request that an earlier turn began, or executes requests until one must wait.

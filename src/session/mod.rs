@@ -321,7 +321,7 @@ impl<F: Fs> Session<F> {
         self.run(Trigger::Input, turn);
     }
 
-    /// The peer will send no more: whole requests get their responses, a part of one is dropped.
+    /// The peer will send no more: whole requests get their responses, a part of one is not executed.
     pub(crate) fn end_of_input(&mut self, turn: &mut Turn<'_, F>) {
         self.is_ended = true;
         self.send_refusal(&[], turn.gate.now());

@@ -69,8 +69,10 @@ impl<F: Fs> Session<F> {
             }
             Some(_) => match first_line(input) {
                 First::Http => Speaks::Http(Requests::new(http::Client::new(local, tls))),
-                First::Other => Speaks::Lines(Requests::new(line::Client::new(shared.line_limits))),
-                First::Part => Speaks::Unknown(local),
+                First::Part if !self.is_ended => Speaks::Unknown(local),
+                First::Other | First::Part => {
+                    Speaks::Lines(Requests::new(line::Client::new(shared.line_limits)))
+                }
             },
         }
     }

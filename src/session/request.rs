@@ -102,6 +102,17 @@ pub(super) trait Protocol: Debug + Sized + 'static {
         Step::Retry(Event::Wakeup)
     }
 
+    /// Whether the input, which ends with `rest`, cuts off a request that must get an error. Only a
+    /// protocol whose clients may not count their responses needs that.
+    fn is_truncated(&self, _rest: &[u8]) -> bool {
+        false
+    }
+
+    /// Responds to that request, and closes the connection.
+    fn refuse_truncated<F: Fs>(_: &mut Context<'_, F, Self>) -> Step<F, Self> {
+        Step::Close
+    }
+
     /// The client will send no more. The connection closes unless a stream continues.
     fn end_of_input(&mut self, _: &mut Outbox) {}
 }

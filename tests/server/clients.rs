@@ -198,7 +198,9 @@ fn after_a_half_close_every_whole_line_is_answered() {
     let mut client = server.client();
     client.send("PUT t one\nPING\nREAD t 0 as=value\nPUT t two\nPUT t three without its LF");
     client.half_close();
-    assert_eq!(client.rest(), "OK 0 0\nOK PONG\nOK 1 1 1 4\none\nOK 0 1\n");
+    let replies = client.rest();
+    let expected = "OK 0 0\nOK PONG\nOK 1 1 1 4\none\nOK 0 1\nERR FRAMING ";
+    assert!(replies.starts_with(expected), "{replies}");
     assert_eq!(server.client().list("OFFSETS t").1, ["0\t0\t2"]);
 }
 
@@ -207,13 +209,15 @@ fn half_a_request_and_gone_leaves_nothing() {
     let server = Thread::in_memory(FsyncPolicy::Always);
     for half in [
         &b"PUT t half a line"[..],
+        b"PUT",
+        b"PRODUCE t -1 99999999\nrefused",
         b"PRODUCE t -1 100\nhalf a value",
         b"BATCH t 1 12\n\xff\xff\xff\xff",
     ] {
         let mut client = server.client();
         client.send(half);
         client.half_close();
-        assert_eq!(client.rest(), "");
+        assert!(client.rest().starts_with("ERR FRAMING the last request"));
     }
     assert!(
         server

@@ -185,7 +185,7 @@ fn both_kinds_of_socket_say_the_same() {
         let mut client = Client::connect(address);
         client.send("DELETE t");
         client.0.get_ref().shutdown(Shutdown::Write).unwrap();
-        assert_eq!(client.rest(), b"", "half a line is no request");
+        assert!(client.rest().starts_with(b"ERR FRAMING the last request"));
     }
     assert!(replies[0].len() > 8_000_000);
     assert!(replies[0] == replies[1]);

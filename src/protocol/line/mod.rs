@@ -51,6 +51,10 @@ use self::table::{CountedVerb, Syntax};
 /// The longest line in bytes, without its LF and one CR before that.
 pub const LINE_BYTES_MAX: usize = 65_536;
 
+/// The message for a request that the end of the input cuts off.
+pub(crate) const TRUNCATED: &str =
+    "the last request has no final newline, so it may be cut off and was not executed";
+
 /// What a connection may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
@@ -393,6 +397,22 @@ impl LineCodec {
             Mode::Stopping(_) => Parsed::NeedMore,
             Mode::Closing => Parsed::Skip { used: input.len() },
         }
+    }
+
+    /// Whether an input that ends with these unparsed bytes ends inside a request.
+    pub(crate) fn is_truncated(&self, rest: &[u8]) -> bool {
+        match self.mode {
+            Mode::First | Mode::Lines | Mode::Consume { .. } => {
+                !matches!(rest.trim_ascii_start(), [] | [b'#', ..])
+            }
+            Mode::Discard { .. } => true,
+            Mode::Tail | Mode::Stopping(_) | Mode::Closing => false,
+        }
+    }
+
+    /// Prepares the error of that request for [`Self::encode_own`].
+    pub(crate) fn refuse_truncated(&mut self) {
+        self.close_with(framing(TRUNCATED), &[]);
     }
 
     /// The next append, if it has the same verb and target as the one at the front of `before`.

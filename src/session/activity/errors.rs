@@ -1,5 +1,7 @@
 //! The error codes of all protocols: what each means, and what a client's owner can do about it.
 
+use crate::protocol::line::TRUNCATED;
+
 use Class::{Absent, ClientSetting, Denial, Normal, Other, Storage};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -213,6 +215,20 @@ const ERRORS: &[Row] = &[
 pub(super) fn find(error: &str) -> Row {
     let found = ERRORS.iter().find(|row| row.errors.contains(&error));
     found.copied().unwrap_or(row(Other, &[]))
+}
+
+/// As [`find`], for errors with several causes, which their messages tell apart.
+pub(super) fn find_cause(error: &str, message: &str) -> Row {
+    let row = find(error);
+    match error {
+        "MESSAGE_TOO_LARGE" if message.contains("--max-batch-bytes") => {
+            row.fix("send less at once, or restart the broker with a higher --max-batch-bytes")
+        }
+        "FRAMING" if message.contains(TRUNCATED) => row
+            .reason(TRUNCATED)
+            .fix("end every request with a newline; `awk 1 FILE` adds a missing last one"),
+        _ => row,
+    }
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub(super) fn record<F: Fs>(
             matches!(error, "UNKNOWN_TOPIC_OR_PARTITION" | "UNKNOWN_TOPIC")
                 && caller.partition_count(topic.as_bytes()).is_none()
         });
-        let row = errors::find(error);
+        let row = errors::find_cause(error, &failure.message);
         let kind = if matches!(row.class, Class::Denial | Class::Storage) {
             RefusalKind::Internal
         } else if missing.is_some() || matches!(error, "40401" | "40402" | "40403") {

@@ -219,6 +219,15 @@ impl Protocol for Client {
         stream::push(is_behind, context)
     }
 
+    fn is_truncated(&self, rest: &[u8]) -> bool {
+        self.codec.is_truncated(rest)
+    }
+
+    fn refuse_truncated<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+        context.client.codec.refuse_truncated();
+        reply(context)
+    }
+
     /// A CONSUME ends as by STOP. A TAIL continues, as for `printf 'TAIL t\n' | nc`.
     fn end_of_input(&mut self, out: &mut Outbox) {
         if self.codec.is_consuming() {

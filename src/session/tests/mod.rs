@@ -198,7 +198,7 @@ fn the_end_of_input_closes_when_every_whole_line_is_answered() {
     bench.flush();
     bench.go_on();
     assert!(bench.session.is_closing());
-    assert_eq!(bench.sent(), "OK 0 0\nOK PONG\n");
+    assert!(bench.sent().starts_with("OK 0 0\nOK PONG\nERR FRAMING "));
     assert!(
         bench.session.input.is_empty(),
         "half a line holds no memory"

@@ -389,3 +389,18 @@ fn a_reached_limit_is_listed_for_a_queue_and_noted_for_any_name() {
     let refusals = texts(&mut client, "REFUSALS").concat();
     assert_contains(&refusals, &["group=jobs", "a higher --max-topics"]);
 }
+
+#[test]
+fn status_names_a_missing_newline_and_the_limit_that_was_reached() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir.path().join("data"), &["--max-batch-bytes", "100"]);
+    assert_eq!(exchange(&server, "PING\n # the end"), "OK PONG\n");
+    exchange(&server, "PUT t secret");
+    exchange(&server, format!("BATCH t 1 200\n{:200}\n", ""));
+    let status = stdout(&mut command(&server, "status"));
+    assert_contains(&status, &["no final newline", "higher --max-batch-bytes"]);
+    assert!(
+        !status.contains("secret") && !status.contains("max.message.bytes"),
+        "{status}"
+    );
+}
