@@ -43,8 +43,6 @@ use partitioner::Partitioner;
 use place::Place;
 use transaction::Atomic;
 
-/// Records between two looks at what the broker answered, at most.
-const SETTLE_RECORDS: usize = 1024;
 /// Unacknowledged records of `--input`. A file is read faster than it is stored, so it fills any buffer. A larger record still passes.
 const LOAD_BUFFER_BYTES: usize = 2 << 20;
 /// How long a signal waits for records that are on their way.
@@ -168,6 +166,9 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         Output::Plain(&producer)
     };
     let mut sink = Sink::open(args, topic, partition, endpoint, output)?;
+    for warning in args.header.iter().filter_map(|it| header_warning(it)) {
+        sink.progress.tell(&warning);
+    }
     let read = if args.load.skipped().is_some() {
         sink.load(&args.load)
     } else if args.file.is_empty() {
@@ -245,6 +246,10 @@ impl<'t> Sink<'t> {
         };
         let is_typed = files == 0 && io::stdin().is_terminal();
 
+        // A person sees each failure, and can type the line again.
+        if !is_typed && let Output::Plain(producer) = &output {
+            producer.stop_at_first_loss();
+        }
         // Whoever types the lines sees how far it is.
         let progress = Progress::new(total, noun, !is_typed);
         let ledger = Ledger::new(args.file.clone(), is_typed, args.load.skipped());
@@ -445,15 +450,16 @@ impl<'t> Sink<'t> {
                 return atomic.send(place, &message);
             }
         };
+        if !self.is_typed {
+            lock(&self.ledger).settle()?;
+        }
         let delivery = producer
             .send(&message)
             .map_err(|error| Failure::Failed(format!("{place}: {}", with_cli_advice(&error))))?;
         self.progress.advance(1);
         let mut ledger = lock(&self.ledger);
-        let waiting = ledger.add(place, Some(delivery));
-        // Where lines come slowly, few wait, and a refusal is seen with one of the next lines.
-        if waiting.is_power_of_two() || waiting.is_multiple_of(SETTLE_RECORDS) {
-            // Reading goes no further than a refusal.
+        ledger.add(place, Some(delivery));
+        if self.is_typed {
             ledger.settle()?;
         }
         Ok(())
@@ -559,6 +565,16 @@ fn chosen_partitioner(
     }
     let count = args.connect.admin()?.offsets(topic)?.len();
     Ok(Some((partitioner, u32::try_from(count).map_err(failed)?)))
+}
+
+/// rpk and kaf write a header as `name:value`.
+fn header_warning(header: &str) -> Option<String> {
+    let (name, value) = header.split_once(':').filter(|_| !header.contains('='))?;
+    let [name, value] = [name, value.trim_start()].map(|text| quoted(text.as_bytes()));
+    Some(format!(
+        "-H '{}' stores a header of that name with a null value; for a value, write -H '{name}={value}'",
+        quoted(header.as_bytes())
+    ))
 }
 
 fn common_fields<'a>(args: &'a Args, topic: &'a str, partition: Option<u32>) -> Message<'a> {

@@ -502,3 +502,15 @@ fn indented_json_and_compressed_input_are_stored_with_a_warning() {
         run_with_input(&broker, &["produce", "t"], line.as_bytes()).good();
     }
 }
+
+#[test]
+fn a_header_with_a_colon_and_no_value_gets_a_warning() {
+    let broker = Broker::start();
+    let produce = |header| run_with_input(&broker, &["produce", "t", "-H", header], b"x");
+    let ended = produce("trace:abc");
+    assert!(
+        ended.code == 0 && ended.err.contains("-H 'trace=abc'"),
+        "{ended:?}"
+    );
+    assert_eq!(produce("ce:time=14:00").err, "");
+}

@@ -12,6 +12,9 @@ use super::super::stored::Stored;
 use super::place::Place;
 use super::resent::Resent;
 
+/// The most records between two checks of the responses.
+const SETTLE_RECORDS: usize = 1024;
+
 /// The records that are on their way, and those whose fate is known.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
@@ -41,10 +44,9 @@ impl Ledger {
         }
     }
 
-    /// Adds a record that is on its way, or a line that is none; returns how many wait.
-    pub(super) fn add(&mut self, place: Place, delivery: Option<Delivery>) -> usize {
+    /// Adds a record that is on its way, or a line that is none.
+    pub(super) fn add(&mut self, place: Place, delivery: Option<Delivery>) {
         self.waiting.push_back((place, delivery));
-        self.waiting.len()
     }
 
     /// Looks at the answers that came.
@@ -52,7 +54,11 @@ impl Ledger {
     /// # Errors
     /// The first refusal. A person who types is told of each once, and goes on.
     pub(super) fn settle(&mut self) -> Result<(), Failure> {
-        self.settle_by(Delivery::peek);
+        // If lines come slowly, few are pending, so a refusal is seen before the next line is sent.
+        let pending = self.waiting.len();
+        if pending < SETTLE_RECORDS || pending.is_multiple_of(SETTLE_RECORDS) {
+            self.settle_by(Delivery::peek);
+        }
         let refused = if self.is_typed {
             self.refused.take()
         } else {

@@ -201,7 +201,13 @@ impl State {
     pub(super) fn expire(&mut self, now: Instant) {
         let timeout = self.options.delivery_timeout;
         let error = Error::timed_out(timeout, self.trouble.clone());
-        let is_over = |opened| now.saturating_duration_since(opened) >= timeout;
+        let is_late = |opened| now.saturating_duration_since(opened) >= timeout;
+        let stops = self.stops_at_loss && self.oldest().is_some_and(is_late);
+        if stops {
+            self.stopped = Some(error.clone());
+            self.seal_open();
+        }
+        let is_over = |opened| stops || is_late(opened);
         for entry in &mut self.in_flight {
             // Their responses will come too late.
             if let Asked::Batch(sent) = &mut entry.what
@@ -222,18 +228,26 @@ impl State {
         for at in 0..self.queues.len() {
             while let Some(batch) = self.queues[at].pop_if_opened(&is_over) {
                 self.failure.get_or_insert_with(|| error.clone());
+                if self.stops_at_loss {
+                    self.stopped = Some(error.clone());
+                }
                 batch.fail_from(0, error);
                 self.finish(batch);
             }
         }
+        let timeout = self.options.delivery_timeout;
+        self.expiry = self.oldest().map(|opened| after(opened, timeout));
+    }
+
+    /// When the oldest pending batch was opened.
+    fn oldest(&self) -> Option<Instant> {
         let waiting = self.queues.iter().filter_map(|queue| {
             let first = queue.again.front().or(queue.sealed.front());
             let open = queue.open.as_ref().map(|open| open.opened);
             first.map(|batch| batch.opened).or(open)
         });
         let sent = self.sent_batches().filter(|sent| !sent.is_given_up);
-        let oldest = waiting.chain(sent.map(|sent| sent.batch.opened)).min();
-        self.expiry = oldest.map(|opened| after(opened, self.options.delivery_timeout));
+        waiting.chain(sent.map(|sent| sent.batch.opened)).min()
     }
 
     /// The connection is gone: everything that was under way is sent again, in order.
@@ -265,6 +279,13 @@ impl State {
         self.first = (self.first + 1) % count.max(1);
         for at in (self.first..count).chain(0..self.first) {
             self.release(at);
+        }
+        // Oldest first, or a batch could expire while later ones of other partitions are stored.
+        if self.stops_at_loss {
+            let batches = self.queues.iter().flat_map(|queue| &queue.sealed);
+            let mut order: Vec<_> = batches.map(|it| (it.opened, it.receipt.queue)).collect();
+            order.sort_unstable();
+            self.ready = order.into_iter().map(|(_, queue)| queue).collect();
         }
     }
 }

@@ -198,6 +198,7 @@ impl Producer {
         loop {
             match state.take(message, &self.shared) {
                 Taken::Done(delivery) => return Ok(delivery),
+                Taken::Stopped(error) => return Err(error),
                 Taken::Full => {
                     // What makes it full may be batches that still wait for company.
                     state.seal_open();
@@ -213,6 +214,12 @@ impl Producer {
                 }
             }
         }
+    }
+
+    /// Makes a record that is given up in an outage fail all later ones, so that it leaves no gap.
+    #[cfg(feature = "cli")]
+    pub(crate) fn stop_at_first_loss(&self) {
+        self.shared.lock().stops_at_loss = true;
     }
 
     fn wait_for_room<'s>(

@@ -160,6 +160,10 @@ pub(super) struct State {
     pub(super) trouble: Option<Error>,
     pub(super) refusals: Refusals,
     pub(super) is_closing: bool,
+    /// Whether giving up one record in an outage gives up all others too.
+    pub(super) stops_at_loss: bool,
+    /// Why it has stopped for that reason.
+    pub(super) stopped: Option<Error>,
     /// Why the connection is of no use any more.
     pub(super) broken: Option<Error>,
     /// Answers since the connection was made.
@@ -175,6 +179,8 @@ pub(super) enum Taken {
     Unknown,
     /// Others have to leave first.
     Full,
+    /// An earlier record was given up, and no later one may be stored.
+    Stopped(Error),
 }
 
 impl State {
@@ -231,6 +237,9 @@ impl State {
 
     /// Takes a record into an open batch, and wakes the sender if that gives it something to do.
     pub(super) fn take(&mut self, message: &Message<'_>, shared: &Arc<Shared>) -> Taken {
+        if let Some(error) = &self.stopped {
+            return Taken::Stopped(error.clone());
+        }
         let Some(topic) = self.topic(message.topic) else {
             return Taken::Unknown;
         };

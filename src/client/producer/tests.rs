@@ -11,7 +11,7 @@ use super::super::Error;
 use super::super::admin::{Description, TopicConfig};
 use super::super::wire::REPLY_TIMEOUT;
 use super::receipt::{Delivery, Placed, Receipt};
-use super::state::State;
+use super::state::{State, Taken};
 use super::topic::largest_batch;
 use super::{Message, Options, Shared};
 
@@ -159,4 +159,37 @@ fn connections_that_are_lost_soon_serve_every_partition() {
         state.requeue(&Error::Closed);
     }
     assert_eq!(lines.len(), 3, "{lines:?}");
+}
+
+/// A producer that stops at a loss, with batches for partitions 0, 1 and 0, a second apart.
+fn with_waiting_batches(start: Instant) -> State {
+    let mut state = State::new(Options::default());
+    state.stops_at_loss = true;
+    state.learn("t", 2, None, start);
+    for (second, partition) in [(0, 0), (1, 1), (2, 0)] {
+        state.take(&Message::to("t").partition(partition), &shared());
+        state.seal_open();
+        let queue = state.queues.get_mut(partition as usize).unwrap();
+        queue.sealed.back_mut().unwrap().opened = start + Duration::from_secs(second);
+    }
+    state
+}
+
+#[test]
+fn no_record_is_sent_after_one_that_expired() {
+    let start = Instant::now();
+    let mut state = with_waiting_batches(start);
+    state.expire(start + state.options.delivery_timeout / 2);
+    assert!(state.has_work());
+    state.expire(start + state.options.delivery_timeout);
+    assert!(!state.has_work());
+    let later = state.take(&Message::to("t"), &shared());
+    assert!(matches!(later, Taken::Stopped(_)), "{later:?}");
+}
+
+#[test]
+fn a_producer_that_stops_at_a_loss_resends_the_oldest_batch_first() {
+    let mut state = with_waiting_batches(Instant::now());
+    state.requeue(&Error::Closed);
+    assert_eq!(state.ready, [0, 1, 0]);
 }
