@@ -55,7 +55,7 @@ pub struct Args {
     data_dir: PathBuf,
 
     /// Import through the broker at this address, HOST:PORT, `tls://HOST:PORT`, unix:PATH or `file:CLIENT.CONF`
-    #[arg(long, value_name = "ADDR")]
+    #[arg(short = 'b', long, visible_aliases = ["bootstrap-server", "brokers"], value_name = "ADDR")]
     connect: Option<Endpoint>,
 }
 

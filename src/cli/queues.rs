@@ -57,7 +57,7 @@ enum Action {
         #[arg(value_parser = online::group)]
         queue: String,
         /// A setting of the queue; the value `default` restores the broker's value; repeat for more
-        #[arg(long, required = true, value_name = "NAME=VALUE", value_parser = online::config)]
+        #[arg(short, long, required = true, value_name = "NAME=VALUE", value_parser = online::config)]
         config: Vec<(String, String)>,
         #[command(flatten)]
         connect: Connect,

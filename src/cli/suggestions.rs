@@ -34,6 +34,18 @@ const FOREIGN_COMMANDS: &[(&[&str], &str)] = &[
     (&["registry", "subjects"], "schemas list"),
 ];
 
+/// Flags of kcat and rpk: our command, their flags, and what to write instead.
+#[rustfmt::skip]
+const FOREIGN_FLAGS: &[(&str, &[&str], &str)] = &[
+    ("consume", &["-o", "--offset"], "`--from OFFSET` sets the start, such as 42, -10, earliest or latest"),
+    ("consume", &["-c"], "`--count N` stops after N records"),
+    ("consume", &["-e"], "leave it out; consume stops at the end unless it has `--follow`"),
+    ("consume", &["-Z"], "`--json` shows null keys and values"),
+    ("produce", &["-c"], "limit the input with `head -n N`"),
+    ("produce", &["-e"], "leave it out; produce stops at the end of its input"),
+    ("produce", &["-Z"], r#"with `--json`, the line {"key":"KEY","value":null} stores a tombstone"#),
+];
+
 /// Verbs with the same meaning. A command has at most one of each row.
 const SYNONYMS: &[&[&str]] = &[
     &["list", "ls"],
@@ -113,7 +125,18 @@ fn for_argument(args: &[OsString], found: &str) -> Option<String> {
             .get_arguments()
             .any(|it| it.get_long() == Some(name))
     };
+    let mut values = command
+        .get_positionals()
+        .filter_map(clap::Arg::get_value_names)
+        .flatten();
+    let takes_partition = values.any(|name| name.contains("/PARTITION"));
+    let mut rows = FOREIGN_FLAGS.iter();
+    let foreign =
+        rows.find(|(name, flags, _)| *name == command.get_name() && flags.contains(&found));
     let advice = match found {
+        "-p" | "--partition" | "--partitions" if takes_partition => {
+            "write the partition after the topic, as in `orders/0`".to_owned()
+        }
         "--port" | "-p" | "--host" | "--bind" if is_for_serve => {
             "`--listen HOST:PORT` sets the address".to_owned()
         }
@@ -146,7 +169,10 @@ fn for_argument(args: &[OsString], found: &str) -> Option<String> {
                 .starts_with(&noun)
                 .then(|| format!("write `{path} {value}`, without a flag"))?
         }
-        _ => return for_value(args, found),
+        _ => match foreign {
+            Some((.., advice)) => (*advice).to_owned(),
+            None => return for_value(args, found),
+        },
     };
     Some(format!("unexpected argument '{found}': {advice}"))
 }

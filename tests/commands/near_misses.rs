@@ -67,6 +67,12 @@ fn a_near_miss_names_the_command_or_flag_that_was_meant() {
             "groups describe --group g",
             "describe GROUP`, without a flag",
         ),
+        ("consume t -o beginning", "`--from OFFSET`"),
+        ("consume t -c5", "`--count N`"),
+        ("consume t -e", "leave it out"),
+        ("consume t -p 1", "`orders/0`"),
+        ("produce t --partition 1", "`orders/0`"),
+        ("produce t -Z", "tombstone"),
         ("produce orders hello", "values come from stdin"),
         ("status --connect ./Cargo.toml", "write file:./Cargo.toml"),
     ] {
