@@ -1,11 +1,14 @@
 //! `python`, `js` and `go` blocks with a `text` block after them: whole programs, and what they print. One that is called a `worker` gets two jobs,
-//! and is ended once it has printed them.
+//! and a third after a restart of the broker.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::harness::Server;
+use mini_broker::testing::Broker;
+
+use crate::harness::{Client, Server};
 use crate::markdown::{Block, Page, all_match};
 
 /// A language whose programs need no compiler of ours.
@@ -78,6 +81,15 @@ fn is_installed(language: &Language) -> bool {
     status.is_ok_and(|status| status.success())
 }
 
+fn restart_with_job(server: Server, data: &Path, job: &str) -> Broker {
+    let address = server.address;
+    server.stop();
+    let builder = Broker::builder().directory(data);
+    let broker = builder.start_on(&address.to_string()).unwrap();
+    Client::connect(address).ask(&format!("PUT jobs:3 {job}"));
+    broker
+}
+
 fn run_program(language: &Language, program: &Block, output: &Block) {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start(&directory.path().join("data"), &[]);
@@ -102,16 +114,21 @@ fn run_program(language: &Language, program: &Block, output: &Block) {
         .spawn()
         .unwrap();
     let expected: Vec<&str> = output.text.lines().collect();
-    let printed = BufReader::new(running.stdout.take().unwrap()).lines();
+    let mut printed = BufReader::new(running.stdout.take().unwrap()).lines();
     let most = if is_worker {
         expected.len()
     } else {
         usize::MAX
     };
-    let found: Vec<String> = printed.take(most).map(Result::unwrap).collect();
+    let found: Vec<String> = printed.by_ref().take(most).map(Result::unwrap).collect();
     if is_worker {
-        // It ends when it finds no broker any more.
-        server.stop();
+        let _broker = restart_with_job(server, &directory.path().join("data"), "fold");
+        let has_survived = printed.any(|line| line.unwrap() == "fold");
+        assert!(has_survived, "{}: ended with the broker", program.place);
+        // This makes `timeout` kill the worker.
+        let pid = running.id().to_string();
+        let kill = Command::new("kill").args(["-s", "ALRM", &pid]).status();
+        assert!(kill.unwrap().success());
     }
     let ended = running.wait_with_output().unwrap();
     let lines: Vec<&str> = found.iter().map(String::as_str).collect();
