@@ -1,14 +1,15 @@
 //! Salted SCRAM keys (RFC 5802), which also verify plain passwords.
 
+use std::io;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
-use std::{fmt, io};
 
 use ring::{digest, hmac, pbkdf2};
 
 use crate::entropy;
 
 use super::rights::Named;
+use super::secret::Secret;
 
 /// The iteration counts that Kafka accepts. New credentials get the lowest.
 pub(crate) const ITERATIONS: RangeInclusive<u32> = 4096..=16384;
@@ -69,13 +70,13 @@ impl Mechanism {
 }
 
 /// What the broker stores of a password.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Credential {
     pub(crate) mechanism: Mechanism,
     pub(crate) iterations: u32,
-    pub(super) salt: Vec<u8>,
-    pub(crate) stored_key: Vec<u8>,
-    pub(super) server_key: Vec<u8>,
+    pub(super) salt: Secret<Vec<u8>>,
+    pub(crate) stored_key: Secret<Vec<u8>>,
+    pub(super) server_key: Secret<Vec<u8>>,
     /// The deleted credential of the other mechanism, if that had replaced this one for plain
     /// logins. These must then match both, or the deletion would revive an old password.
     pub(crate) successor: Option<Box<Credential>>,
@@ -101,8 +102,8 @@ impl Credential {
     pub(super) fn with_password(&self, password: &[u8]) -> Self {
         let salted = self
             .mechanism
-            .salt_password(password, &self.salt, self.iterations);
-        Self::from_salted(self.mechanism, self.iterations, &self.salt, &salted)
+            .salt_password(password, self.salt.expose(), self.iterations);
+        Self::from_salted(self.mechanism, self.iterations, self.salt.expose(), &salted)
     }
 
     pub(crate) fn from_salted(
@@ -114,9 +115,9 @@ impl Credential {
         Self {
             mechanism,
             iterations,
-            salt: salt.to_vec(),
-            stored_key: mechanism.hash(&mechanism.client_key(salted)),
-            server_key: mechanism.hmac(salted, b"Server Key"),
+            salt: salt.to_vec().into(),
+            stored_key: mechanism.hash(&mechanism.client_key(salted)).into(),
+            server_key: mechanism.hmac(salted, b"Server Key").into(),
             successor: None,
         }
     }
@@ -125,11 +126,11 @@ impl Credential {
     pub(super) fn decoy(mechanism: Mechanism, secret: &[u8], user: &[u8]) -> Self {
         let mut salt = mechanism.hmac(secret, &[b"salt ", user].concat());
         salt.truncate(SALT_BYTES);
-        let key = vec![0; mechanism.key_bytes()];
+        let key = Secret::from(vec![0; mechanism.key_bytes()]);
         Self {
             mechanism,
             iterations: *ITERATIONS.start(),
-            salt,
+            salt: salt.into(),
             stored_key: key.clone(),
             server_key: key,
             successor: None,
@@ -140,19 +141,13 @@ impl Credential {
     pub(crate) fn verifies(&self, password: &[u8]) -> bool {
         let salted = self
             .mechanism
-            .salt_password(password, &self.salt, self.iterations);
+            .salt_password(password, self.salt.expose(), self.iterations);
         self.accepts(&self.mechanism.client_key(&salted))
             && self.successor.iter().all(|it| it.verifies(password))
     }
 
     pub(super) fn accepts(&self, client_key: &[u8]) -> bool {
-        secrets_equal(&self.mechanism.hash(client_key), &self.stored_key)
-    }
-}
-
-impl fmt::Debug for Credential {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.mechanism.name())
+        secrets_equal(&self.mechanism.hash(client_key), self.stored_key.expose())
     }
 }
 

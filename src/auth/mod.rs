@@ -12,6 +12,7 @@ mod policy;
 pub(crate) mod quota;
 mod rights;
 pub(crate) mod sasl;
+mod secret;
 mod settings;
 pub(crate) mod text;
 
@@ -27,6 +28,8 @@ pub(crate) use rights::{
     CLUSTER_NAME, GENERATED_ID_PREFIX, HIDDEN_TOPIC, INTERNAL_TOPICS, Named, Operation, Resource,
     SCHEMAS_TOPIC,
 };
+#[cfg(feature = "broker")]
+pub(crate) use secret::Secret;
 pub(crate) use settings::{AccessSettings, KafkaRights, Login, LoginScope};
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl ScramServer {
             user,
             challenge: format!(
                 "r={nonce},s={},i={}",
-                STANDARD.encode(&credential.salt),
+                STANDARD.encode(credential.salt.expose()),
                 credential.iterations
             ),
             mechanism,
@@ -153,7 +153,7 @@ impl ScramClient {
 pub(super) fn sign(credential: &Credential, messages: [&str; 3]) -> (Vec<u8>, String) {
     let exchange = messages.join(",");
     let [client, server] = [&credential.stored_key, &credential.server_key]
-        .map(|key| credential.mechanism.hmac(key, exchange.as_bytes()));
+        .map(|key| credential.mechanism.hmac(key.expose(), exchange.as_bytes()));
     (client, format!("v={}", STANDARD.encode(server)))
 }
 

@@ -21,6 +21,8 @@ fn example() -> (Policy, Vec<u8>) {
     let entries = format!(
         "admin user {}",
         Change::SetCredential("user".into(), credential)
+            .encode()
+            .expose()
     );
     (Policy::from_entries(&entries).unwrap(), salted)
 }
@@ -179,11 +181,8 @@ fn only_admins_change_admins_and_the_last_one_stays() {
         "admin root admin other user ann"
     ));
     let [root, ann] = ["root", "ann"].map(|name| policy.principal(name.as_bytes()).unwrap());
-    let takeover = Change::password("root", b"x")
-        .unwrap()
-        .remove(0)
-        .to_string();
-    for change in ["admin eve", "remove-user root", "off", &takeover] {
+    let takeover = Change::password("root", b"x").unwrap().remove(0).encode();
+    for change in ["admin eve", "remove-user root", "off", takeover.expose()] {
         assert!(!apply(policy, &ann, change), "{change}");
     }
     assert!(apply(
@@ -347,4 +346,20 @@ fn advice_does_not_offer_describe_as_the_fix_for_a_consumer() {
         "; if it only monitors: `mini-broker acls allow app describe --group g`\
          ; to let it consume: `mini-broker acls allow app read --group g`"
     );
+}
+
+#[test]
+fn no_format_prints_the_salt_or_keys_of_a_change() {
+    // Each byte of the salts and keys is 255.
+    let [short, long] = [256, 512].map(|bits| format!("SCRAM-SHA-{bits} 4096 //// //// ////"));
+    for entry in [
+        format!("credential ann {short}"),
+        format!("script ann SCRAM-SHA-256 zookeeper - {short} {long}"),
+    ] {
+        let change = text::parse_changes(&entry).unwrap().remove(0);
+        assert_eq!(*change.encode().expose(), entry);
+        let shown = format!("{change} {change:?} {:?}", change.encode());
+        assert!(shown.contains("ann SCRAM-SHA-256"), "{shown}");
+        assert!(!shown.contains('/') && !shown.contains("255"), "{shown}");
+    }
 }

@@ -16,6 +16,7 @@ use super::policy::users::User;
 use super::policy::{Change, Policy};
 use super::quota::{QuotaKey, Selector};
 use super::rights::Named;
+use super::secret::Secret;
 use super::settings::KafkaRights;
 
 const HEADER: &str = "mini-broker security 1\nsecret ";
@@ -81,7 +82,10 @@ impl Policy {
                 lines.push(format!("{SETTINGS}revoked {name} {mechanism} {revocation}"));
             }
             for password in &history.script {
-                lines.push(format!("{SETTINGS}script {}", script_words(password)));
+                lines.push(format!(
+                    "{SETTINGS}script {}",
+                    script_words(password).expose()
+                ));
             }
         }
         for (name, user) in self.users() {
@@ -91,7 +95,7 @@ impl Policy {
                 .filter_map(|it| it.successor.as_ref())
             {
                 let (name, words) = (escaped(name), credential_words(successor));
-                lines.push(format!("{SETTINGS}successor {name} {words}"));
+                lines.push(format!("{SETTINGS}successor {name} {}", words.expose()));
             }
         }
         lines
@@ -166,8 +170,11 @@ impl Policy {
     }
 
     pub(crate) fn to_file(&self) -> String {
-        let mut text = format!("{HEADER}{}\n", self.secret);
-        text.extend(self.entries().map(|entry| format!("{entry}\n")));
+        let mut text = format!("{HEADER}{}\n", self.secret.expose());
+        text.extend(
+            self.entries()
+                .map(|entry| format!("{}\n", entry.encode().expose())),
+        );
         let settings = self.settings_lines(|user| user.is_configured).into_iter();
         text.extend(settings.chain(self.history_lines()).map(|line| line + "\n"));
         let checksum = checksum_line(&text);
@@ -193,14 +200,15 @@ impl Policy {
             .and_then(|rest| rest.split_once('\n'));
         let (secret, entries) = parts.ok_or("it does not start with the header of this version")?;
         let mut policy = Self::from_entries(entries)?;
-        secret.clone_into(&mut policy.secret);
+        policy.secret = secret.to_owned().into();
         Ok(policy)
     }
 }
 
 impl Script {
     pub(crate) fn to_file(&self) -> String {
-        let text: String = self.0.iter().map(|it| script_words(it) + "\n").collect();
+        let lines = self.0.iter().map(script_words);
+        let text: String = lines.map(|it| it.expose().clone() + "\n").collect();
         let checksum = checksum_line(&text);
         text + &checksum
     }
@@ -212,8 +220,9 @@ impl Script {
     }
 }
 
-fn script_words(password: &ScriptPassword) -> String {
-    let credentials: Vec<_> = password.credentials.iter().map(credential_words).collect();
+fn script_words(password: &ScriptPassword) -> Secret<String> {
+    let credentials = password.credentials.iter().map(credential_words);
+    let credentials: Vec<_> = credentials.map(|it| it.expose().clone()).collect();
     format!(
         "{} {} {} {} {}",
         escaped(&password.user),
@@ -222,20 +231,22 @@ fn script_words(password: &ScriptPassword) -> String {
         password.revocation.map_or("-", Named::name),
         credentials.join(" ")
     )
+    .into()
 }
 
-fn credential_words(credential: &Credential) -> String {
+fn credential_words(credential: &Credential) -> Secret<String> {
     let keys = [
         &credential.salt,
         &credential.stored_key,
         &credential.server_key,
     ];
-    let keys = keys.map(|bytes| STANDARD.encode(bytes)).join(" ");
+    let keys = keys.map(|bytes| STANDARD.encode(bytes.expose())).join(" ");
     format!(
         "{} {} {keys}",
         credential.mechanism.name(),
         credential.iterations
     )
+    .into()
 }
 
 fn without_checksum(text: &str) -> Result<&str, String> {
@@ -257,6 +268,23 @@ fn escaped(name: &str) -> Cow<'_, str> {
     }
 }
 
+impl Change {
+    /// The form that [`parse_changes`] reads, with salts and keys.
+    pub(crate) fn encode(&self) -> Secret<String> {
+        Secret::from(match self {
+            Self::SetCredential(name, credential) => {
+                let words = credential_words(credential);
+                format!("credential {} {}", escaped(name), words.expose())
+            }
+            Self::RecordScriptPassword(password) => {
+                format!("script {}", script_words(password).expose())
+            }
+            _ => self.to_string(),
+        })
+    }
+}
+
+/// Omits salts and keys.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -269,7 +297,7 @@ impl fmt::Display for Change {
                     f,
                     "credential {} {}",
                     escaped(name),
-                    credential_words(credential)
+                    credential.mechanism.name()
                 )
             }
             Self::RemoveCredential(name, mechanism) => write!(
@@ -278,7 +306,12 @@ impl fmt::Display for Change {
                 escaped(name),
                 mechanism.name()
             ),
-            Self::RecordScriptPassword(password) => write!(f, "script {}", script_words(password)),
+            Self::RecordScriptPassword(password) => write!(
+                f,
+                "script {} {}",
+                escaped(&password.user),
+                password.mechanism.name()
+            ),
             Self::AddAcl(acl) => write!(f, "acl {acl}"),
             Self::RemoveAcl(acl) => write!(f, "remove-acl {acl}"),
             Self::SetQuota(key, rate) => write!(
@@ -444,9 +477,10 @@ impl Words<'_> {
         text.parse().map_err(|_| unexpected(text, "a number"))
     }
 
-    fn bytes(&mut self) -> Result<Vec<u8>, String> {
+    fn bytes(&mut self) -> Result<Secret<Vec<u8>>, String> {
         STANDARD
             .decode(self.word()?)
+            .map(Secret::from)
             .map_err(|_| "a salt or key is not base64".to_owned())
     }
 }

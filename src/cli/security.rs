@@ -231,7 +231,10 @@ impl Channel {
 
     /// Returns the lines of the response.
     fn request(&mut self, changes: &[Change]) -> Result<String, Failure> {
-        let changes: Vec<_> = changes.iter().map(Change::to_string).collect();
+        let changes: Vec<_> = changes
+            .iter()
+            .map(|it| it.encode().expose().clone())
+            .collect();
         let request = format!("SECURITY {}\n", changes.join(" "));
         match self {
             Self::Network(connection) => {

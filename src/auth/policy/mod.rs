@@ -15,6 +15,7 @@ use super::acl::{ANONYMOUS, Acl, Acls, Peer, Permission, WILDCARD};
 use super::credential::{Credential, ITERATIONS, Mechanism};
 use super::quota::{QuotaKey, Quotas, Selector};
 use super::rights::{CLUSTER_NAME, HIDDEN_TOPIC, Named, Operation, Resource};
+use super::secret::Secret;
 use super::settings::{AccessSettings, KafkaRights};
 use sources::{History, ScriptPassword};
 use users::User;
@@ -101,7 +102,7 @@ impl Change {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Policy {
     /// Random; makes the salts of unknown users stable and unpredictable.
-    pub(crate) secret: String,
+    pub(crate) secret: Secret<String>,
     users: BTreeMap<Rc<str>, User>,
     /// By the name of the user.
     pub(super) history: BTreeMap<String, History>,
@@ -627,15 +628,17 @@ impl Change {
                         ITERATIONS.end()
                     )));
                 }
-                if [credential.stored_key.len(), credential.server_key.len()]
-                    != [credential.mechanism.key_bytes(); 2]
+                if [
+                    credential.stored_key.expose().len(),
+                    credential.server_key.expose().len(),
+                ] != [credential.mechanism.key_bytes(); 2]
                 {
                     return Err(invalid_request(format!(
                         "a key has the wrong length for {}",
                         credential.mechanism.name()
                     )));
                 }
-                check_length("salt", credential.salt.len())
+                check_length("salt", credential.salt.expose().len())
             }
             Self::AddAcl(acl) => {
                 if acl.kind == ResourceType::Cluster && &*acl.name != CLUSTER_NAME {

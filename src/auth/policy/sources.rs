@@ -63,7 +63,10 @@ impl ScriptPassword {
     /// The salt of the credential that a late command stores for this password, which links the
     /// two. Any client can see a salt, so it depends on the policy's secret.
     fn stored_salt(&self, secret: &str) -> Vec<u8> {
-        let keys = self.credentials.iter().flat_map(|it| &it.stored_key);
+        let keys = self
+            .credentials
+            .iter()
+            .flat_map(|it| it.stored_key.expose());
         let message: Vec<u8> = b"script ".iter().chain(keys).copied().collect();
         let mut salt = self.mechanism.hmac(secret.as_bytes(), &message);
         salt.truncate(SALT_BYTES);
@@ -71,7 +74,9 @@ impl ScriptPassword {
     }
 
     fn salts(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.credentials.iter().map(|credential| &credential.salt)
+        self.credentials
+            .iter()
+            .map(|credential| credential.salt.expose())
     }
 }
 
@@ -161,7 +166,7 @@ impl Script {
         Ok(if is_repeated && is_valid(mechanism) {
             LatePassword::Unchanged
         } else if given_for.into_iter().all(is_valid) {
-            let salt = new.stored_salt(&stored.secret);
+            let salt = new.stored_salt(stored.secret.expose());
             let salted = mechanism.salt_password(password.as_bytes(), &salt, iterations);
             let credential = Credential::from_salted(mechanism, iterations, &salt, &salted);
             LatePassword::New(vec![
@@ -338,8 +343,8 @@ impl Policy {
     fn replace_late_password(&mut self, new: &ScriptPassword) -> Option<()> {
         let history = self.history.get_mut(&new.user)?;
         let user = self.users.get_mut(&*new.user)?;
-        let salt = &user.credentials.get(&new.mechanism)?.salt;
-        let is_stored = |it: &ScriptPassword| it.stored_salt(&self.secret) == *salt;
+        let salt = user.credentials.get(&new.mechanism)?.salt.expose();
+        let is_stored = |it: &ScriptPassword| it.stored_salt(self.secret.expose()) == *salt;
         // The last script's password is marked as replaced only after this.
         let is_edited =
             history.revocation_of(new).is_none() && !history.named().any(|it| it.is_same(new));

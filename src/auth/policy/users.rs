@@ -229,7 +229,7 @@ impl Policy {
         scope: LoginScope,
     ) -> Credential {
         // Computed for known users too, so that both take the same time.
-        let decoy = Credential::decoy(mechanism, self.secret.as_bytes(), user);
+        let decoy = Credential::decoy(mechanism, self.secret.expose().as_bytes(), user);
         let rows = self.passwords_in(user, scope);
         let find = |scram| rows.iter().find(|row| row.is_for(mechanism, scram));
         let row = find(Scram::Defined).or(find(Scram::Fallback));
@@ -249,7 +249,7 @@ impl Policy {
             }
         }
         for mechanism in Mechanism::all() {
-            let decoy = Credential::decoy(mechanism, self.secret.as_bytes(), user);
+            let decoy = Credential::decoy(mechanism, self.secret.expose().as_bytes(), user);
             if all.iter().all(|other| other.mechanism != mechanism) {
                 all.push(decoy);
             }

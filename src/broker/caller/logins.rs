@@ -194,7 +194,7 @@ impl<F: Fs> Caller<'_, F> {
         let attempt = Attempt {
             connection,
             started,
-            password: password.to_vec(),
+            password: password.to_vec().into(),
             credentials: security.policy.plain_credentials(user, scope),
         };
         if security.passwords.is_cached(&attempt)

@@ -81,13 +81,7 @@ impl<F: Fs> Caller<'_, F> {
             .set_policy(policy, now)?;
         let (peer, by) = (self.identity().peer(), self.identity().principal.name());
         for change in changes {
-            match change {
-                Change::SetCredential(user, credential) => log::info!(
-                    "peer={peer} user={by} changed security: credential {user} {}",
-                    credential.mechanism.name()
-                ),
-                _ => log::info!("peer={peer} user={by} changed security: {change}"),
-            }
+            log::info!("peer={peer} user={by} changed security: {change}");
         }
         for warning in self.general().security.policy.unchanged_passwords(changes) {
             log::info!("{warning}");

@@ -4,13 +4,12 @@
 //! a cache entry or its failure.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
-use std::fmt;
 use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use crate::api::ConnectionId;
-use crate::auth::{Credential, Mechanism, Policy, secrets_equal};
+use crate::auth::{Credential, Mechanism, Policy, Secret, secrets_equal};
 use crate::fs::Fs;
 use crate::fs::task::Task;
 
@@ -21,18 +20,13 @@ const QUEUE_MAX: usize = 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A password to verify.
+#[derive(Debug)]
 pub(in crate::broker) struct Attempt {
     pub(in crate::broker) connection: ConnectionId,
     pub(in crate::broker) started: Duration,
-    pub(in crate::broker) password: Vec<u8>,
+    pub(in crate::broker) password: Secret<Vec<u8>>,
     /// Any of them may match.
     pub(in crate::broker) credentials: Vec<Credential>,
-}
-
-impl fmt::Debug for Attempt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Attempt").finish_non_exhaustive()
-    }
 }
 
 impl Attempt {
@@ -40,14 +34,14 @@ impl Attempt {
     fn tag(&self, credential: &Credential) -> Vec<u8> {
         // A password that was verified without the successor must be verified again.
         let newest = credential.successor.as_deref().unwrap_or(credential);
-        Mechanism::Sha256.hmac(&newest.stored_key, &self.password)
+        Mechanism::Sha256.hmac(newest.stored_key.expose(), self.password.expose())
     }
 }
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Passwords {
     /// The tags of verified passwords, by the stored key of their credential.
-    cache: HashMap<Vec<u8>, Vec<u8>>,
+    cache: HashMap<Secret<Vec<u8>>, Secret<Vec<u8>>>,
     queues: BTreeMap<Option<IpAddr>, VecDeque<Attempt>>,
     /// The queue that was served last.
     last: Option<IpAddr>,
@@ -62,7 +56,10 @@ impl Passwords {
     pub(in crate::broker) fn is_cached(&self, attempt: &Attempt) -> bool {
         attempt.credentials.iter().any(|credential| {
             let cached = self.cache.get(&credential.stored_key);
-            secrets_equal(&attempt.tag(credential), cached.map_or(&[], Vec::as_slice))
+            secrets_equal(
+                &attempt.tag(credential),
+                cached.map_or(&[], |tag| tag.expose().as_slice()),
+            )
         })
     }
 
@@ -117,8 +114,10 @@ impl Passwords {
         if let Some(task) = self.running.take_if(Task::is_over) {
             let attempt = task.wait();
             for credential in &attempt.credentials {
-                self.cache
-                    .insert(credential.stored_key.clone(), attempt.tag(credential));
+                self.cache.insert(
+                    credential.stored_key.clone(),
+                    attempt.tag(credential).into(),
+                );
             }
             if self.pending.remove(&attempt.connection).is_some() {
                 return Some(attempt);
@@ -136,7 +135,7 @@ impl Passwords {
             let matching = attempt
                 .credentials
                 .drain(..)
-                .find(|credential| credential.verifies(&attempt.password));
+                .find(|credential| credential.verifies(attempt.password.expose()));
             attempt.credentials.extend(matching);
             attempt
         }));

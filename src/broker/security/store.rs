@@ -16,8 +16,8 @@ pub(crate) fn load<F: Fs>(fs: &F, root: &Path) -> Result<Policy, String> {
 }
 
 pub(crate) fn save<F: Fs>(policy: &mut Policy, data_dir: &DataDir<F>) -> Result<(), RequestError> {
-    if policy.secret.is_empty() {
-        policy.secret = random_text().map_err(|error| {
+    if policy.secret.expose().is_empty() {
+        policy.secret = random_text().map(Into::into).map_err(|error| {
             RequestError::new(ErrorCode::Storage, format!("no random numbers: {error}"))
         })?;
     }

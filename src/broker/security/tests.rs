@@ -11,7 +11,7 @@ fn a_flood_of_passwords_is_bounded_and_delays_another_address_by_one() {
         let attempt = Attempt {
             connection: ConnectionId(id),
             started: Duration::ZERO,
-            password: Vec::new(),
+            password: Vec::new().into(),
             credentials: Vec::new(),
         };
         passwords.enqueue(attempt, Some([10, 0, 0, host].into()))

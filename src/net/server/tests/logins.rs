@@ -10,7 +10,8 @@ const LOGIN: &str = "AUTH root secret\n";
 fn protected() -> Rig {
     let files = MemFs::new();
     let password = Change::password("root", b"secret").unwrap();
-    let mut policy = Policy::from_entries(&format!("admin root {}", password[0])).unwrap();
+    let entries = format!("admin root {}", password[0].encode().expose());
+    let mut policy = Policy::from_entries(&entries).unwrap();
     let mut data_dir = DataDir::lock(files.clone(), "/data".as_ref()).unwrap();
     data_dir.begin().unwrap();
     crate::broker::policy_store::save(&mut policy, &data_dir).unwrap();

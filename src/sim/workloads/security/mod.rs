@@ -30,11 +30,14 @@ use crate::storage::data_dir::DataDir;
 const PASSWORD: &str = "open sesame";
 
 /// The change that sets a password.
-fn credential(user: &str, password: &str) -> Change {
+fn credential(user: &str, password: &str) -> String {
     Change::SetCredential(
         user.to_owned(),
         Credential::new(Mechanism::Sha256, password.as_bytes()).unwrap(),
     )
+    .encode()
+    .expose()
+    .clone()
 }
 
 /// Gives the data directory the admin `root`, and `ann` without permissions.
