@@ -117,9 +117,14 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 Ok(changes)
             })?;
         }
-        Action::Password(account) => account.update(|password| {
-            Change::password(&account.name, password.as_bytes()).map_err(failed)
-        })?,
+        Action::Password(account) => {
+            account.update(|password| {
+                Change::password(&account.name, password.as_bytes()).map_err(failed)
+            })?;
+            super::say(
+                "Connections that logged in with the old password stay open. If it has leaked, restart the broker to end them.",
+            );
+        }
         Action::Remove { name, location } => location
             .open()?
             .apply(&[Change::RemoveUser(name.clone())])?,

@@ -293,7 +293,9 @@ fn users_and_acls_are_managed_while_the_broker_is_stopped() {
     run(dir, "acls remove ann read,describe-configs --topic t*", 0);
     assert_eq!(run(dir, "acls list", 0), "allow\tann\tread\tgroup\tann\t*");
     assert!(run(dir, "acls deny root read --topic t", 0).contains("no effect"));
-    let password = run(dir, "users password ann", 0);
+    let output = run(dir, "users password ann", 0);
+    assert!(output.contains("old password stay open"), "{output}");
+    let password = output.lines().next().unwrap().to_owned();
     log_in(&Server::start(dir, &["--require-auth"]), "ann", &password);
 }
 
