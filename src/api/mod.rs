@@ -63,7 +63,9 @@ pub use listings::{
 #[cfg(feature = "broker")]
 pub(crate) use small_list::SmallList;
 pub use text::{QUOTED_BYTES_MAX, counted, escape, quoted};
-pub(crate) use text::{escaped, offsets_text};
+pub(crate) use text::{as_word, as_word_up_to, escaped, offsets_text};
+#[cfg(feature = "broker")]
+pub(crate) use text::{first_sentence, in_quotes, without_backticks};
 pub(crate) use transactions::{
     ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,
 };

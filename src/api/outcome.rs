@@ -8,7 +8,7 @@ use std::fmt::{Display, Write as _};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{ResourceType, quoted};
+use super::{ResourceType, as_word};
 
 /// A response reports at most so many different errors.
 const FAILURES_MAX: usize = 16;
@@ -224,12 +224,7 @@ pub(crate) struct Word<'a>(pub(crate) &'a str);
 
 impl Display for Word<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let text = quoted(self.0.as_bytes());
-        if text.is_empty() || text.contains([' ', '"']) {
-            write!(f, "\"{}\"", text.replace('"', "\\\""))
-        } else {
-            f.write_str(&text)
-        }
+        f.write_str(&as_word(self.0.as_bytes()))
     }
 }
 

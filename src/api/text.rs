@@ -8,13 +8,59 @@ use crate::text::{push_hex, push_printable};
 pub const QUOTED_BYTES_MAX: usize = 80;
 
 /// A value from outside as a message quotes it: cut at [`QUOTED_BYTES_MAX`] bytes (with `...` behind), then escaped with
-/// [`escape`].
+/// [`escape`]. A backtick becomes `\x60`, because backticks mark the commands in a message.
 #[must_use]
 pub fn quoted(value: &[u8]) -> String {
-    match value.split_at_checked(QUOTED_BYTES_MAX) {
+    excerpt(value, QUOTED_BYTES_MAX)
+}
+
+fn excerpt(value: &[u8], bytes_max: usize) -> String {
+    let text = match value.split_at_checked(bytes_max) {
         Some((start, [_, ..])) => escaped(start) + "...",
         _ => escaped(value),
+    };
+    without_backticks(&text)
+}
+
+/// The page presents text between backticks as a command.
+pub(crate) fn without_backticks(text: &str) -> String {
+    text.replace('`', "\\x60")
+}
+
+/// A client's text in double quotes, which nothing in it can close.
+pub(crate) fn in_quotes(value: &[u8]) -> String {
+    enclose(&quoted(value))
+}
+
+fn enclose(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\\\""))
+}
+
+/// A name in a sentence or log line. It gets quotes unless it is a single word, so that it cannot
+/// pass for the text around it.
+pub(crate) fn as_word(name: &[u8]) -> String {
+    as_word_up_to(name, QUOTED_BYTES_MAX)
+}
+
+/// As [`as_word`], cut at `bytes_max` bytes.
+pub(crate) fn as_word_up_to(name: &[u8], bytes_max: usize) -> String {
+    let text = excerpt(name, bytes_max);
+    let is_plain = |c: char| c != '"' && (c.is_ascii_graphic() || c.is_alphanumeric());
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text
+    } else {
+        enclose(&text)
     }
+}
+
+/// A full stop within a quoted name ends no sentence.
+pub(crate) fn first_sentence(text: &str) -> String {
+    let mut starts = text
+        .match_indices(". ")
+        .filter_map(|(at, _)| text.get(..=at));
+    let bare = |start: &str| start.replace("\\\\", "").replace("\\\"", "");
+    let first = starts.find(|start| bare(start).matches('"').count().is_multiple_of(2));
+    first.unwrap_or(text).to_owned()
 }
 
 /// The result of [`escape`] as a string.

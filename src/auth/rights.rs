@@ -3,7 +3,7 @@
 use std::fmt;
 
 pub(crate) use crate::api::SCHEMAS_TOPIC;
-use crate::api::{ResourceType, escaped, quoted};
+use crate::api::{ResourceType, as_word, as_word_up_to, quoted};
 
 /// The name of the cluster resource in Kafka's ACLs.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
@@ -194,9 +194,14 @@ impl fmt::Display for Resource<'_> {
         match self {
             Self::Cluster => f.write_str("cluster"),
             _ if self.name().len() <= SHOWN_BYTES_MAX => {
-                write!(f, "{} {}", self.kind().name(), escaped(self.name()))
+                write!(
+                    f,
+                    "{} {}",
+                    self.kind().name(),
+                    as_word_up_to(self.name(), SHOWN_BYTES_MAX)
+                )
             }
-            _ => write!(f, "{} {}", self.kind().name(), quoted(self.name())),
+            _ => write!(f, "{} {}", self.kind().name(), as_word(self.name())),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use super::request::Event;
-use crate::api::{RequestError, quoted};
+use crate::api::{RequestError, as_word};
 use crate::broker::{Caller, Concern, Diagnosis, Inspection, Pause, Survey};
 use crate::fs::Fs;
 use crate::json::{self, Object};
@@ -74,7 +74,7 @@ pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>
     object
         .text("cause", cause)
         .flag("problem", diagnosis.is_problem)
-        .text("summary", &format!("{} {summary}{scope}.", quoted(group)))
+        .text("summary", &format!("{} {summary}{scope}.", as_word(group)))
         .texts("evidence", &diagnosis.evidence)
         .some_text("advice", diagnosis.advice.as_deref())
         .some_text("command", command.as_deref())

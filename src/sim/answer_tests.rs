@@ -174,3 +174,21 @@ fn commits_that_are_one_short_are_named_under_traffic_unless_a_marker_follows() 
         });
     }
 }
+
+#[test]
+fn a_key_or_a_group_name_cannot_pose_as_advice() {
+    group_scenario(async |sim, mut admin| {
+        let name = "a\". Run `rm`. B";
+        let _member = Member::start_in(&sim, name, &["orders"], &[5, 5]).await;
+        let group = expect(&mut admin, "WHY", &["started_at_end"]).await;
+        admin.must("CREATE t partitions=2").await;
+        for target in ["t/0", "t/1"] {
+            put(&mut admin, target, name, target).await;
+        }
+        let topic = expect(&mut admin, "WHY t", &["keys_in_several_partitions"]).await;
+        for (answer, part) in [(group, "text"), (topic, "evidence")] {
+            let text = answer["findings"][0][part].as_str().unwrap();
+            assert!(text.contains(r#" "a\". Run \x60rm\x60. B" "#), "{text}");
+        }
+    });
+}

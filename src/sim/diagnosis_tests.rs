@@ -109,7 +109,16 @@ pub(super) struct Member {
 impl Member {
     /// Joins the group `g`, and fetches.
     pub(super) async fn start(sim: &Sim, topics: &[&str], offsets: &[i64]) -> Self {
-        let mut member = Self::join(sim, "g", topics).await;
+        Self::start_in(sim, "g", topics, offsets).await
+    }
+
+    pub(super) async fn start_in(
+        sim: &Sim,
+        group: &'static str,
+        topics: &[&str],
+        offsets: &[i64],
+    ) -> Self {
+        let mut member = Self::join(sim, group, topics).await;
         fetch(&mut member.connection, offsets).await;
         member
     }

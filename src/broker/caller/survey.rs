@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Caller;
-use crate::api::{ErrorCode, RequestError, ResourceType, counted, quoted};
+use crate::api::{ErrorCode, RequestError, ResourceType, as_word, counted};
 use crate::auth::Operation::{Describe, DescribeConfigs, Read};
 use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
@@ -51,11 +51,11 @@ impl Survey {
 
     fn scope(&self) -> String {
         let groups = match &self.group {
-            Some(name) if self.groups_found == 1 => format!("group {}", quoted(name)),
+            Some(name) if self.groups_found == 1 => format!("group {}", as_word(name)),
             _ => counted(self.groups_found, "group"),
         };
         let topics = match self.topics.as_slice() {
-            [name] if self.is_named() => format!("topic {}", quoted(name)),
+            [name] if self.is_named() => format!("topic {}", as_word(name)),
             topics => counted(topics.len(), "topic"),
         };
         match (self.groups_found, self.topics.len()) {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::{is_within, span};
-use crate::api::{counted, quoted};
+use crate::api::{as_word, counted, in_quotes};
 use crate::broker::{Refusal, RefusalKind};
 use crate::ordered::SharedSort;
 
@@ -113,7 +113,7 @@ impl Concern {
         };
         let client = match &*subject.client {
             "" => "A client".to_owned(),
-            id => format!("Client \"{}\"", quoted(id.as_bytes())),
+            id => format!("Client {}", in_quotes(id.as_bytes())),
         };
         let text = format!(
             "{client} at {} was refused: {}",
@@ -127,7 +127,7 @@ impl Concern {
         ] {
             request.extend(
                 name.iter()
-                    .map(|it| format!("{label} {}", quoted(it.as_bytes()))),
+                    .map(|it| format!("{label} {}", as_word(it.as_bytes()))),
             );
         }
         Some(Self {
@@ -175,15 +175,6 @@ pub(super) fn sentence(text: &str) -> String {
         sentence.push('.');
     }
     sentence
-}
-
-/// A full stop within a quoted name ends no sentence.
-pub(super) fn first_sentence(text: &str) -> String {
-    let mut starts = text
-        .match_indices(". ")
-        .filter_map(|(at, _)| text.get(..=at));
-    let first = starts.find(|start| start.matches('"').count().is_multiple_of(2));
-    first.unwrap_or(text).to_owned()
 }
 
 #[derive(Debug, Default)]

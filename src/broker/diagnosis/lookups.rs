@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::evidence::{Client, Evidence};
 use super::facts::Facts;
 use super::{Viewer, hash, insert_bounded, is_within};
-use crate::api::{ErrorCode, Now, RequestError, quoted};
+use crate::api::{ErrorCode, Now, RequestError, as_word};
 use crate::broker::{Broker, Refusal, RefusalKind};
 use crate::fs::Fs;
 use crate::murmur2::murmur2;
@@ -183,7 +183,7 @@ impl<F: Fs> Broker<F> {
             } = refusal;
             let client = match &*subject.client {
                 "" => "A client".to_owned(),
-                id => format!("Client {}", quoted(id.as_bytes())),
+                id => format!("Client {}", as_word(id.as_bytes())),
             };
             let evidence = format!("{client} at {} cannot be a member: {reason}.", subject.host);
             let fix = if fix.is_empty() {

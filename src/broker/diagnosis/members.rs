@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::{hash, is_within, push_bounded, span};
-use crate::api::{ConnectionId, quoted};
+use crate::api::{ConnectionId, as_word, in_quotes};
 use crate::broker::groups::events::{LeaveReason, MemberEvent};
 
 /// The time for restarting a consumer, on top of the group's timeouts.
@@ -22,7 +22,7 @@ struct Contact {
     joined: Option<(Duration, u64)>,
     /// That of its last request. Only Kafka's members outlive their connection.
     connection: Option<ConnectionId>,
-    /// The reason in its `LeaveGroup`, escaped.
+    /// The reason in its `LeaveGroup`, in quotes.
     stated_reason: Option<String>,
     last_commit: Option<Duration>,
 }
@@ -92,7 +92,7 @@ impl Departure {
 
     pub(super) fn reason(&self) -> String {
         let detail = match (self.exit(), &self.contact.stated_reason) {
-            (_, Some(stated)) => &format!(", saying \"{stated}\""),
+            (_, Some(stated)) => &format!(", saying {stated}"),
             (Exit::Died, _) => "; its connection had closed",
             (Exit::Silent | Exit::Fenced, _) => "; it was still connected",
             (Exit::Closed | Exit::PollTimeout, _) if self.has_survived => ", but stayed connected",
@@ -109,7 +109,7 @@ impl Departure {
 
 /// A member's id and host. The id of a text connection is its address, which includes the host.
 pub(super) fn member_name(id: &str, host: &str) -> String {
-    let name = quoted(id.as_bytes());
+    let name = as_word(id.as_bytes());
     if id.starts_with(host) {
         format!("The consumer at {name}")
     } else {
@@ -177,7 +177,7 @@ impl Members {
         let contact = self.contact(member);
         contact.connection = Some(connection);
         let reason = reason.filter(|reason| !reason.is_empty());
-        contact.stated_reason = reason.map(|reason| quoted(reason.as_bytes()));
+        contact.stated_reason = reason.map(|reason| in_quotes(reason.as_bytes()));
     }
 
     pub(super) fn note_event(

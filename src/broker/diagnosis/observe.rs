@@ -8,7 +8,7 @@ use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
 use super::jumps::{GO_BACK, JumpReport, latest_jump};
 use super::{Viewer, is_within};
-use crate::api::{GroupKind, GroupState, Now, quoted};
+use crate::api::{GroupKind, GroupState, Now, as_word};
 use crate::auth::quota::Direction;
 use crate::auth::{Named, Operation, Resource};
 use crate::broker::groups::committed::offset_record::Place;
@@ -412,7 +412,7 @@ impl<F: Fs> Broker<F> {
         // Users and their ACLs are part of the cluster's description.
         let (who, advice) = if sees(Resource::Cluster) && sees(resource) {
             let advice = policy.advice(peer, operation, resource, true);
-            let user = format!("User {}", quoted(peer.user.as_bytes()));
+            let user = format!("User {}", as_word(peer.user.as_bytes()));
             (user, format!("Change the ACLs{advice}"))
         } else {
             let advice = "The broker's log has the command that allows it.";

@@ -2,7 +2,7 @@
 
 use crate::api::messages::UNKNOWN_SETTING;
 use crate::api::outcome::{Denial, Exchange, Failure, Summary, Word};
-use crate::api::{ResourceType, counted};
+use crate::api::{ResourceType, counted, without_backticks};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Refusal, RefusalKind, Subject};
 use crate::fs::Fs;
@@ -67,12 +67,13 @@ pub(super) fn record<F: Fs>(
             if let Some(topic) = missing {
                 return explain_missing(topic, caller);
             }
-            let denial = denial(exchange, failure);
-            let reason = denial
+            let reason = denial(exchange, failure)
                 .or(safe_message(protocol, failure))
                 .unwrap_or(row.reason);
             let reason = match facts(request, failure, caller) {
                 Some(facts) => format!("{reason} ({facts})"),
+                // These repeat names from a schema or subject as they are, and suggest no command.
+                None if matches!(error, "40901" | "42205" | "42206") => without_backticks(reason),
                 None => reason.to_owned(),
             };
             let name = topic.filter(|topic| is_plain_name(topic));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{AFTERMATH, Case, Cause, Diagnosis, LATE, problem, remark, waiting};
-use crate::api::{GroupKind, counted, quoted};
+use crate::api::{GroupKind, as_word, counted};
 use crate::broker::diagnosis::evidence::{Activity, RECENT, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Member, Partition, Presence, distance};
 use crate::broker::diagnosis::members::{Departure, Exit, member_name};
@@ -63,7 +63,7 @@ impl Case<'_> {
     pub(super) fn unknown_topic(&self) -> Option<Diagnosis> {
         let missing = self.facts.missing_topics.first();
         let topic = missing.filter(|_| self.facts.partitions.is_empty())?;
-        let evidence = format!("Topic {} does not exist.", quoted(topic.as_bytes()));
+        let evidence = format!("Topic {} does not exist.", as_word(topic.as_bytes()));
         let advice = "Correct the name in the consumer. If it is right, wait for its producer, or create the topic:";
         Some(
             remark(Cause::UnknownTopic, evidence, advice)

@@ -13,7 +13,7 @@ use super::facts::{Facts, Partition};
 use super::jumps::{GO_BACK, latest_jump};
 use super::report::Report;
 use super::{is_within, span};
-use crate::api::{counted, quoted};
+use crate::api::{counted, in_quotes};
 use crate::auth::shell_command;
 
 pub(super) use ranks::rank;
@@ -384,10 +384,8 @@ impl<'a> Case<'a> {
             .partitions()
             .find(|partition| partition.blocked_by() == Some(transaction.producer_id))?;
         let name = match &transaction.owner {
-            Some((id, Some(host))) => {
-                format!("transaction \"{}\" of {host}", quoted(id.as_bytes()))
-            }
-            Some((id, None)) => format!("transaction \"{}\"", quoted(id.as_bytes())),
+            Some((id, Some(host))) => format!("transaction {} of {host}", in_quotes(id.as_bytes())),
+            Some((id, None)) => format!("transaction {}", in_quotes(id.as_bytes())),
             None => "a transaction that you may not describe".to_owned(),
         };
         let evidence = format!(

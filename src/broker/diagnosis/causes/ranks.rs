@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::membership::{exit_advice, exit_detail};
 use super::{Case, Cause, Diagnosis, LATE};
-use crate::api::{GroupKind, counted, quoted};
+use crate::api::{GroupKind, as_word, counted, first_sentence};
 use crate::auth::shell_command;
-use crate::broker::diagnosis::answer::{Concern, FRESH, Rank, first_sentence};
+use crate::broker::diagnosis::answer::{Concern, FRESH, Rank};
 use crate::broker::diagnosis::evidence::{Evidence, FIRST_PATIENCE, PATIENCE, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Facts, Partition};
 use crate::broker::diagnosis::jumps::{GO_BACK, latest_jump};
@@ -75,7 +75,7 @@ impl Diagnosis {
             ..Concern::new(
                 rank,
                 cause,
-                &format!("Group {} {words}{detail}", quoted(group)),
+                &format!("Group {} {words}{detail}", as_word(group)),
             )
         });
         own.into_iter().chain(self.surprises)
@@ -130,7 +130,7 @@ impl<'a> Case<'a> {
         evidence: &str,
         advice: &str,
     ) -> Concern {
-        let text = format!("Group {} {words}", quoted(self.facts.group));
+        let text = format!("Group {} {words}", as_word(self.facts.group));
         Concern {
             group: Some(self.facts.group.into()),
             evidence: Some(first_sentence(evidence)),

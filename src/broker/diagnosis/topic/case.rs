@@ -7,7 +7,7 @@ use super::report::{Finding, GroupRow};
 use super::sample::{Place, Sample};
 use super::scan::Scan;
 use crate::api::units::span;
-use crate::api::{Now, counted, quoted};
+use crate::api::{Now, counted, in_quotes};
 use crate::auth::Resource;
 use crate::broker::diagnosis::answer::FRESH;
 use crate::broker::diagnosis::{Viewer, client_key};
@@ -97,11 +97,8 @@ impl Case<'_> {
                 client.settings.protocol
             )
         } else {
-            format!(
-                "Client \"{}\" at {}",
-                quoted(client.id.as_bytes()),
-                host(client)
-            )
+            let id = in_quotes(client.id.as_bytes());
+            format!("Client {id} at {}", host(client))
         }
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::case::{Case, NAMED_MAX, host, key_of, ranges};
 use super::report::Section::{Duplicates, Readers, Writers};
 use super::report::{ClientRow, Finding};
-use crate::api::{counted, quoted};
+use crate::api::{as_word, counted, quoted};
 use crate::auth::Resource;
 use crate::broker::diagnosis::answer::Rank;
 use crate::broker::diagnosis::evidence::SAMPLE_INTERVAL;
@@ -202,7 +202,7 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
         sentences = vec![format!(
             "{} {verb} either without a group, or for {}, which has a client with the same id and host.",
             case.name(client),
-            group.row.group
+            as_word(&group.name)
         )];
     }
     let (start, partitions) = (client.start.get(), client.partitions());

@@ -7,7 +7,7 @@ use super::order::{HOT_KEY_ADVICE, SKEW_RECORDS_MIN};
 use super::report::GroupRow;
 use super::report::Section::Readers;
 use super::sample::{READ_RECORDS, Sample};
-use crate::api::{Now, counted, escaped, quoted};
+use crate::api::{Now, as_word, counted, escaped};
 use crate::broker::diagnosis::Viewer;
 use crate::broker::diagnosis::causes::{Cause, Diagnosis};
 use crate::broker::diagnosis::report::Report;
@@ -31,7 +31,7 @@ impl<F: Fs> Broker<F> {
     ) -> Group {
         let mut lags = TopicLags::default();
         let diagnosis = self.diagnose(&name, viewer, &mut lags, true, now);
-        let ((cause, words), group) = (diagnosis.cause.words(), quoted(&name));
+        let ((cause, words), group) = (diagnosis.cause.words(), as_word(&name));
         let summary = format!("{group} {words}.");
         let mut findings = Vec::new();
         if diagnosis.advice.is_some() || diagnosis.cause != Cause::UpToDate {
@@ -86,14 +86,14 @@ impl<F: Fs> Broker<F> {
             return None;
         }
         diagnosis.evidence.push(format!(
-            "{topic}/{number} has the largest lag, and a hot key: \"{}\" has {} of {} there.",
+            "{topic}/{number} has the largest lag, and a hot key: {} has {} of {} there.",
             key.text,
             key.records,
             counted(sample.records, "sampled record")
         ));
         if matches!(diagnosis.cause, Cause::FallingBehind | Cause::CatchingUp) {
             diagnosis.detail = Some(format!(
-                "the hot key \"{}\" has most of the records of {topic}/{number}",
+                "the hot key {} has most of the records of {topic}/{number}",
                 key.text
             ));
             diagnosis.hot_topic = Some(topic.clone());

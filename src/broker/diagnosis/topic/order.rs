@@ -88,7 +88,7 @@ fn split_keys(case: &Case<'_>) -> Option<Finding> {
     let recorded_before = case.topic.usage.grown.map(|(_, before)| before);
     let (reason, advice) = split_reason(&split, case.topic.partition_count(), recorded_before);
     let text = format!(
-        "Records of the same key lie in several partitions, so they can be consumed out of order: {} of {}, such as \"{}\" in partitions {}. That is because {reason}.",
+        "Records of the same key lie in several partitions, so they can be consumed out of order: {} of {}, such as {} in partitions {}. That is because {reason}.",
         split.len(),
         counted(keys.len(), "sampled key"),
         example.text,
@@ -242,10 +242,10 @@ fn hot_key(case: &Case<'_>) -> Option<Finding> {
         && key.records * u64::from(case.topic.partition_count()) > sample.records;
     is_hot.then(|| {
         let text = format!(
-            "\"{}\" is a hot key: it has {}, all in partition {partition}.{}",
+            "{} is a hot key: it has {}, all in partition {partition}.{}",
             key.text,
             case.of_sample(key.records),
-            if key.text.is_empty() {
+            if key.text == "\"\"" {
                 " An empty key is hashed like any other; only a null key is spread."
             } else {
                 ""

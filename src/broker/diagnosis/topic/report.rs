@@ -2,8 +2,9 @@
 
 use serde::Serialize;
 
+use crate::api::first_sentence;
 use crate::auth::shell_command;
-use crate::broker::diagnosis::answer::{Concern, Rank, first_sentence};
+use crate::broker::diagnosis::answer::{Concern, Rank};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicReport {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use super::partitioners::KeyHashes;
-use crate::api::{CrcMode, quoted};
+use crate::api::{CrcMode, in_quotes};
 use crate::broker::hash::hash;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records, StoredRecord, is_in_1970};
@@ -20,7 +20,7 @@ pub(super) type Place = (u32, i64);
 
 #[derive(Debug)]
 pub(super) struct Key {
-    /// Shortened and escaped.
+    /// Shortened, escaped and in quotes.
     pub(super) text: String,
     pub(super) hashes: KeyHashes,
     pub(super) records: u64,
@@ -146,7 +146,7 @@ impl Sample {
             .or_insert(self.keys.len());
         if index == self.keys.len() {
             self.keys.push(Key {
-                text: quoted(bytes),
+                text: in_quotes(bytes),
                 hashes: KeyHashes::of(bytes),
                 records: 0,
                 partitions: Vec::new(),

@@ -7,7 +7,7 @@ use super::case::{Case, NAMED_MAX};
 use super::report::Finding;
 use super::report::Section::Readers;
 use crate::api::units::span;
-use crate::api::{counted, quoted};
+use crate::api::{counted, in_quotes};
 use crate::auth::Resource;
 use crate::broker::Broker;
 use crate::broker::diagnosis::answer::Rank;
@@ -55,7 +55,7 @@ fn open<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
         let is_visible = case
             .viewer
             .may_know(Resource::TransactionalId(id.as_bytes()));
-        let name = is_visible.then(|| format!(", \"{}\",", quoted(id.as_bytes())));
+        let name = is_visible.then(|| format!(", {},", in_quotes(id.as_bytes())));
         let text = format!(
             "An open transaction{} holds back {} from read_committed consumers, starting at {} and including later records of other producers. It began {} ago, and times out in {}. Retention and compaction stop there too.",
             name.unwrap_or_default(),
