@@ -357,7 +357,7 @@ impl Reset {
         let mut offsets = select_partition(topic, only, offsets)?;
         if self.to.skip && offsets.len() > 1 {
             return Err(Failure::Usage(format!(
-                "--skip needs one partition, but {topic} has {}; name it, as in --topic {topic}/0",
+                "--skip needs one partition, but {topic} has {}; name it, as in --topic {topic}/NUMBER",
                 offsets.len()
             )));
         }

@@ -192,3 +192,36 @@ fn a_key_or_a_group_name_cannot_pose_as_advice() {
         }
     });
 }
+
+#[test]
+fn a_skip_is_advised_only_for_a_sole_candidate() {
+    for (lives, cause) in [(0, "stuck_at_record"), (5, "rebalance_loop")] {
+        for other in [3, 5] {
+            group_scenario(async move |sim, mut admin| {
+                let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+                member.commit(0, other).await;
+                member.commit(1, 2).await;
+                member.run(&sim, 15, &[other, 2]).await;
+                member.leave(None).await;
+                for _ in 0..lives {
+                    let mut member = Member::start(&sim, &["orders"], &[other, 2]).await;
+                    member.run(&sim, 5, &[5, 5]).await;
+                    member.leave(None).await;
+                }
+                sim.sleep(10_000).await;
+                let finding = &expect(&mut admin, "WHY", &[cause]).await["findings"][0];
+                let advice = finding["advice"].as_str().unwrap();
+                let is_sole = other == 5;
+                let command = is_sole.then_some("mini-broker consume --from 2 --count 1 orders/1");
+                assert_eq!(finding["command"].as_str(), command);
+                assert_eq!(advice.contains("--skip"), is_sole, "{advice}");
+                let both = "offset 3 of orders/0 or offset 2 of orders/1";
+                assert_eq!(advice.contains(both), !is_sole, "{advice}");
+                // Skipping the bad record must not move the blame to the other partition.
+                admin.must("COMMIT g orders/1 3 reset=true").await;
+                let answer = admin.listing("WHY").await.unwrap().concat();
+                assert!(!answer.contains("--skip"), "{answer}");
+            });
+        }
+    }
+}

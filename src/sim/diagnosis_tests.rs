@@ -265,7 +265,8 @@ fn a_stall_points_to_the_partition_in_which_the_commits_stopped() {
             member.run(&sim, 5, &[]).await;
         }
         for words in [
-            "--from 2 --count 1 orders/0",
+            "makes no progress in orders/0",
+            "stopped at offset 2 of orders/0 or offset 0 of orders/1",
             "deserialize",
             "without compression",
         ] {

@@ -107,11 +107,15 @@ impl Case<'_> {
                 diagnosis.advice = Some(CLOSED_WITHOUT_COMMIT.to_owned());
             }
         }
-        let repeated = self.partitions().filter(|it| {
-            let start = it.position.last_start.map(|start| start.offset);
-            may_fail && it.position.equal_starts > 1 && start == Some(self.first_unread(it))
+        // The last consumer may have stopped in any partition that it did not finish.
+        let unfinished = self.partitions().filter(|it| {
+            may_fail && it.position.last_start.map(|start| start.end) > Some(self.first_unread(it))
         });
-        Some(self.with_record(diagnosis, repeated))
+        let repeats = unfinished.clone().any(|it| {
+            let start = it.position.last_start.map(|start| start.offset);
+            it.position.equal_starts > 1 && start == Some(self.first_unread(it))
+        });
+        Some(self.with_record(diagnosis, unfinished.filter(|_| repeats)))
     }
 
     /// A member that still runs has lost its place, and the group has not recovered.

@@ -15,7 +15,10 @@ use crate::broker::diagnosis::{is_within, span};
 const TREND_LAG_MIN: u64 = 10;
 /// A stall is named after four default intervals of automatic commits, before it is a problem.
 const STALL_MIN: Duration = Duration::from_secs(20);
+const CANDIDATES_MAX: usize = 6;
 
+const SKIP_ADVICE: &str =
+    " If a record is at fault, `groups reset --skip` drops it for this group.";
 const COMMIT_ADVICE: &str = "That can be intended, as in a reader that fills a cache. Otherwise set enable.auto.commit=true or commit after processing, because each restart begins where auto.offset.reset says.";
 const SLOW_MEMBER_ADVICE: &str = "That member is slower than the others, or has more work. Compare its log, host and settings with theirs, and fix or replace it.";
 
@@ -77,30 +80,42 @@ impl<'a> Case<'a> {
             })
     }
 
-    /// Points to the first uncommitted record in one of these partitions.
+    /// Names the first uncommitted record of all these partitions, or of none.
+    pub(super) fn candidates(&self, partitions: &[&Partition<'_>]) -> String {
+        if partitions.len() > CANDIDATES_MAX {
+            return "a record in one of many partitions".to_owned();
+        }
+        let record = |it: &&Partition<'_>| format!("offset {} of {it}", self.first_unread(it));
+        let records: Vec<_> = partitions.iter().map(record).collect();
+        records.join(" or ")
+    }
+
+    /// Points to the first uncommitted record, if only one of these partitions has any.
     pub(super) fn with_record(
         &self,
         mut diagnosis: Diagnosis,
         partitions: impl Iterator<Item = &'a Partition<'a>>,
     ) -> Diagnosis {
-        let Some(partition) = self.suspect(partitions) else {
+        let waiting = partitions.filter(|it| self.evidence.unread(it) > 0);
+        let all: Vec<_> = waiting.collect();
+        let Some(partition) = self.suspect(all.iter().copied()) else {
             return diagnosis;
         };
         let offset = self.first_unread(partition);
-        let may_skip = diagnosis.is_problem && partition.jobs.is_none();
-        let skip = if may_skip {
-            " If a record is at fault, `groups reset --skip` drops it for this group."
+        let advice = diagnosis.advice.get_or_insert_default();
+        if all.len() > 1 {
+            let records = self.candidates(&all);
+            advice.extend([" The consumer may have stopped at ", &records, "."]);
         } else {
-            ""
-        };
-        diagnosis.advice = diagnosis
-            .advice
-            .map(|advice| format!("{advice}{skip} To see the first uncommitted record:"));
+            if diagnosis.is_problem && partition.jobs.is_none() {
+                advice.push_str(SKIP_ADVICE);
+            }
+            advice.push_str(" To see the first uncommitted record:");
+            let command = format!("consume --from {offset} --count 1");
+            diagnosis = diagnosis.with_command(&command, partition.to_string().as_bytes());
+        }
         diagnosis.names_record = true;
-        let command = format!("consume --from {offset} --count 1");
-        diagnosis
-            .with_command(&command, partition.to_string().as_bytes())
-            .at(partition, offset)
+        diagnosis.at(partition, offset)
     }
 
     pub(super) fn beyond_end(&self) -> Option<Diagnosis> {
@@ -206,13 +221,6 @@ impl<'a> Case<'a> {
             diagnosis.evidence.push(format!("{words}."));
             diagnosis.detail = Some(words);
         }
-        let others = stalled.clone().count() - 1;
-        if others > 0 {
-            let others = counted(others, "other partition");
-            diagnosis.evidence.push(format!(
-                "Records also wait in {others}, so the cause may lie there."
-            ));
-        }
         Some(self.with_record(diagnosis, stalled))
     }
 
@@ -234,7 +242,7 @@ impl<'a> Case<'a> {
         {
             "The consumer has asked the broker to collect records before it responds. To get them sooner, lower fetch.min.bytes or fetch.max.wait.ms."
         } else if self.is_refetching(partition) {
-            "The consumer fetches the same offset again and again: it retries a record that fails, or cannot decode the batch. Fix the consumer, or skip the record."
+            "The consumer fetches the same offset again and again: it retries a record that fails, or cannot decode the batch. See its log."
         } else if partition.committed.is_some() && self.partitions().all(is_one_short) {
             "Only the last record is uncommitted. Either the consumer commits a record's offset instead of that offset plus one, and so repeats it after each restart, or it is still processing that record."
         } else {

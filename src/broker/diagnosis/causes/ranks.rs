@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::membership::{exit_advice, exit_detail};
-use super::{Case, Cause, Diagnosis, LATE};
+use super::{Case, Cause, Diagnosis, LATE, problem};
 use crate::api::{GroupKind, as_word, counted, first_sentence};
 use crate::auth::shell_command;
 use crate::broker::diagnosis::answer::{Concern, FRESH, Rank};
@@ -264,28 +264,24 @@ impl<'a> Case<'a> {
         let was_stuck = |it: &Partition<'_>| {
             last.at + self.evidence.stall(it, self.now) >= self.now + SAMPLE_INTERVAL
         };
-        let mut waiting = self.partitions().filter(|it| self.evidence.unread(it) > 0);
-        let partition = waiting.clone().find(|it| {
+        let was_retried = |it: &Partition<'_>| {
             it.position
                 .began
                 .is_some_and(|start| Some(start.offset) < it.committed)
                 && it.fetch.map(|fetch| fetch.offset) == it.committed
-        })?;
-        let offset = partition.next;
-        let words = format!(
-            "does not get past offset {offset} of {partition}, and may fail on that record"
-        );
-        let advice = "See the consumer's log. Fix it, or drop the record with `groups reset --skip`. To see the record:";
-        let command = format!("mini-broker consume --from {offset} --count 1");
-        waiting.all(was_stuck).then(|| Concern {
-            command: Some(shell_command(&command, partition.to_string().as_bytes())),
-            ..self.concern(
-                Rank::Notice,
-                "stuck_at_record",
-                &words,
-                &last.sentence(self.now),
-                advice,
-            )
+        };
+        let waiting = self.partitions().filter(|it| self.evidence.unread(it) > 0);
+        if !waiting.clone().any(was_retried) || !waiting.clone().all(was_stuck) {
+            return None;
+        }
+        let records = self.candidates(&waiting.clone().collect::<Vec<_>>());
+        let words = format!("does not get past {records}, and may fail on that record");
+        let stop = problem(Cause::NoMembers, String::new(), "See the consumer's log.");
+        let stop = self.with_record(stop, waiting);
+        let (evidence, advice) = (last.sentence(self.now), stop.advice?);
+        Some(Concern {
+            command: stop.command.map(|words| format!("mini-broker {words}")),
+            ..self.concern(Rank::Notice, "stuck_at_record", &words, &evidence, &advice)
         })
     }
 
