@@ -225,3 +225,31 @@ fn a_skip_is_advised_only_for_a_sole_candidate() {
         }
     }
 }
+
+#[test]
+fn only_groups_that_differ_in_a_generated_end_are_taken_for_one_application() {
+    let cases: [(_, &[&str]); 6] = [
+        (["prod-eu1-billing", "prod-eu1-shipping"], &[]),
+        (["b2b-invoices", "d365-sync"], &[]),
+        (["app-v1", "app-v2"], &[]),
+        (["console-consumer-17", "console-consumer-4"], &[]),
+        (["eu1-app-1", "eu1-app-2"], &["several_groups"]),
+        (
+            ["app-9f1c22d0-beef", "app-e4a07b13-41d2"],
+            &["several_groups"],
+        ),
+    ];
+    for (groups, causes) in cases {
+        scenario("partitions=1", async move |sim, mut admin| {
+            admin.must("PUT t x").await;
+            let mut consumers = Vec::new();
+            for group in groups {
+                let mut consumer = sim.connect(group).await;
+                consumer.must(&format!("CONSUME {group} t")).await;
+                consumers.push(consumer);
+            }
+            sim.sleep(1000).await;
+            expect(&mut admin, "WHY", causes).await;
+        });
+    }
+}

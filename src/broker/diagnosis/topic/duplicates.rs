@@ -6,7 +6,7 @@ use super::case::Case;
 use super::report::Finding;
 use super::report::Section::Duplicates;
 use super::sample::Content;
-use crate::api::counted;
+use crate::api::{as_word, counted};
 use crate::broker::Broker;
 use crate::broker::diagnosis::answer::Rank;
 use crate::broker::diagnosis::evidence::SAMPLE_INTERVAL;
@@ -111,13 +111,13 @@ fn several_groups(case: &Case<'_>) -> Option<Finding> {
         };
         let words = format!("may be read under a new group.id by each instance or start, such as {one} and {other}");
         finding
-            .advise("Give all instances of an application the same, fixed group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
+            .advise("If they belong to one application that should get each record once, give all its instances the same, fixed group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
             .brief(Rank::Notice, &words)
     })
 }
 
-/// Two active groups whose names differ only from their first numbered part on.
-fn numbered_groups<'c>(case: &'c Case<'_>) -> Option<(&'c str, &'c str)> {
+/// Two active groups whose names differ only in a generated end, such as a number or a UUID.
+fn numbered_groups(case: &Case<'_>) -> Option<(String, String)> {
     let mut seen = HashMap::new();
     let has_read = |name| {
         case.readers
@@ -126,12 +126,17 @@ fn numbered_groups<'c>(case: &'c Case<'_>) -> Option<(&'c str, &'c str)> {
     };
     let mut active = case.groups.iter().filter(|it| has_read(&it.name));
     active.find_map(|group| {
-        let name = &*group.row.group;
-        let (before, _) = name.split_once(|c: char| c.is_ascii_digit())?;
-        let stem = before.trim_end_matches(|c: char| c.is_ascii_hexdigit());
-        // Tools generate their names on purpose, and a new version gets a new group.
-        let is_intended = stem == "console-consumer-" || stem.ends_with("-v");
-        Some((seen.insert(stem, name).filter(|_| !is_intended)?, name))
+        let name = &*group.name;
+        let is_generated = |part: &&[u8]| {
+            let is_hex = part.len() >= 4 && part.iter().all(u8::is_ascii_hexdigit);
+            is_hex || part.iter().all(u8::is_ascii_digit)
+        };
+        let parts = name.rsplit(u8::is_ascii_punctuation);
+        let stem: Vec<_> = parts.clone().skip_while(is_generated).collect();
+        // Tools generate their names on purpose.
+        let is_own = name.iter().any(u8::is_ascii_digit) && !name.starts_with(b"console-consumer-");
+        let other = seen.insert((stem, parts.count()), name)?;
+        is_own.then(|| (as_word(other), as_word(name)))
     })
 }
 
