@@ -66,18 +66,23 @@ export function answerSection(/** @type {Subject} */ subject, /** @type {HTMLEle
 
 /**
  * An answer that refreshes itself. The view calls `track(state)` after each of its own polls: the first call loads the answer, and a changed
- * state refreshes it early.
+ * state refreshes it early. `findings()` returns the latest ones, and the element fires `answer` when they arrive.
  */
 export function liveAnswer(/** @type {Subject} */ subject, /** @type {AbortSignal} */ signal, /** @type {HTMLElement[]} */ ...extra) {
   const says = notice();
   const { element, summary, show } = answerSection(subject, says, ...extra);
   put(summary, 'Looking for anything unusual…');
+  /** @type {Finding[]} */
+  let findings = [];
   let current = '';
   let loaded = { state: '', at: 0 };
   async function refresh() {
     if (current === loaded.state && performance.now() - loaded.at < REFRESH_MS) return;
     const state = current;
-    show(await getAnswer(subject, signal));
+    const answer = await getAnswer(subject, signal);
+    show(answer);
+    ({ findings } = answer);
+    element.dispatchEvent(new Event('answer'));
     loaded = { state, at: performance.now() };
   }
   function track(/** @type {unknown} */ state) {
@@ -85,5 +90,5 @@ export function liveAnswer(/** @type {Subject} */ subject, /** @type {AbortSigna
     current = JSON.stringify(state);
     if (isFirst) poll(signal, REFRESH_MIN_MS, says, refresh);
   }
-  return { element, track };
+  return { element, track, findings: () => findings };
 }

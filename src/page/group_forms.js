@@ -1,6 +1,7 @@
 // The forms that change a group's offsets.
 
 import { get, send } from './api.js';
+import { decodeAll } from './decode.js';
 import { endpoint, h, miniBroker, netcat } from './dom.js';
 import { count, groupLabel, many, offsetForm, shell } from './format.js';
 import { Mistake, OFFSET_HINT, change, grid, numeric, partitionGrid } from './forms.js';
@@ -26,22 +27,25 @@ const resetAction = (/** @type {string} */ group, /** @type {boolean} */ isQueue
     const effect = (/** @type {number} */ shift) => (shift ? `${shift > 0 ? 'skips' : 'repeats'} ${many(Math.abs(shift), 'offset')}` : 'none');
     const rows = partitions.map((move) => [`${topic} / ${move.partition}`, move.from === null ? 'nothing' : count(move.from), count(move.to),
       move.from === null ? '' : effect(move.to - move.from)]);
+    // `latest` or an age would mean other offsets by the time that the user agrees.
+    const shown = Object.fromEntries(partitions.map((move) => [move.partition, move.to]));
     return {
       question: `Reset the offsets of ${groupLabel(group)}?`,
       effects: [warning(members), ...partitionGrid(['Committed', 'New', 'Effect'], rows)],
       verb: members ? 'Reset anyway' : 'Reset',
-      run: () => reset(group, { ...body, force: members > 0 }).then(() => `Reset ${many(partitions.length, 'partition')}.`),
+      run: () => reset(group, { topic, to: shown, force: members > 0 }).then(() => `Reset ${many(partitions.length, 'partition')}.`),
     };
   },
 });
 
 /** @returns {import('./forms.js').Action} */
-const skipAction = (/** @type {string} */ group) => ({
+const skipAction = (/** @type {string} */ group, /** @type {AbortSignal} */ signal) => ({
   verb: 'Skip',
   async plan(topic, number) {
     const body = { topic, partition: numeric(number) };
     const { members, partitions: [{ partition, to }] } = await reset(group, { ...body, to: 'skip', dry_run: true });
     const { records: [record] } = await get(['topics', topic, 'records'], { partition, from: to - 1, to, max: 1 });
+    if (record) await decodeAll(topic, [record], signal);
     return {
       question: `Skip offset ${count(to - 1)} of ${topic} / ${partition}?`,
       effects: [warning(members), `${groupLabel(group)} will not get this record, which stays in the topic.`,
@@ -98,7 +102,26 @@ function lineFor(/** @type {string} */ verb, /** @type {string} */ group, rest =
   return `printf '%s\\n' ${shell([`${verb} ${word}${rest}`, 'QUIT'])} | ${netcat()}`;
 }
 
-export function groupForms(/** @type {string} */ group, /** @type {string[]} */ topics, /** @type {boolean} */ isQueue) {
+/** Adds `propose`, which fills in the partition of the one record that the findings point to. It never overwrites the user's input. */
+function withProposal(/** @type {ReturnType<typeof change>} */ form) {
+  const [topic, partition] = form.inputs;
+  let isEdited = false;
+  form.addEventListener('input', (/** @type {Event} */ { target }) => {
+    // The proposed partition belongs to the proposed topic.
+    if (!isEdited && target === topic) partition.value = '';
+    isEdited = true;
+  }, { capture: true });
+  function propose(/** @type {import('./answer.js').Finding[]} */ findings) {
+    const places = new Set(findings.flatMap(({ command }) => command?.match(/^mini-broker consume .* (\S+\/\d+)$/)?.[1] ?? []));
+    const [name, number] = places.size === 1 ? [...places][0].split('/') : [topic.value, ''];
+    if (isEdited || (name === topic.value && number === partition.value)) return;
+    [topic.value, partition.value] = [name, number];
+    form.showCommand();
+  }
+  return Object.assign(form, { propose });
+}
+
+export function groupForms(/** @type {string} */ group, /** @type {string[]} */ topics, /** @type {boolean} */ isQueue, /** @type {AbortSignal} */ signal) {
   const isText = !/\p{Cs}/u.test(group);
   const place = (/** @type {string} */ topic, /** @type {string} */ partition) => (partition ? `${topic}/${partition}` : topic);
   const command = (/** @type {string} */ where, /** @type {string} */ flag) => miniBroker(['groups', 'reset', `--topic=${where}`, flag], [group]);
@@ -107,10 +130,10 @@ export function groupForms(/** @type {string} */ group, /** @type {string[]} */ 
     topics.length > 0 && change('Reset offsets', [topic, { label: 'Partition', placeholder: 'all', size: 4 },
       { label: 'Reset to', value: 'earliest', hint: `Reset to earliest, latest, ${OFFSET_HINT}.` }],
     (name, partition, to) => (isText ? resetFlags(to).map((flag) => command(place(name, partition), flag)).join(' && ')
-      : lineFor('COMMIT', group, ` ${place(name, partition || '0')} ${offsetForm(to)}`)),
+      : lineFor('COMMIT', group, ` ${place(name, partition || '0')} ${offsetForm(to)} reset=true`)),
     hasPath(group) ? resetAction(group, isQueue) : undefined),
-    topics.length > 0 && isText && !isQueue && change('Skip one record', [topic, { label: 'Partition', value: 0, size: 4 }],
-      (name, partition) => command(place(name, partition), '--skip'), hasPath(group) ? skipAction(group) : undefined),
+    topics.length > 0 && isText && !isQueue && withProposal(change('Skip one record', [topic, { label: 'Partition', size: 4 }],
+      (name, partition) => command(place(name, partition), '--skip'), hasPath(group) ? skipAction(group, signal) : undefined)),
     topics.length > 1 && isText && !isQueue && hasPath(group) && deleteOffsetsForm(group, topics),
     change('Delete the group', [], () => (isText ? miniBroker(['groups', 'delete'], [group]) : lineFor('FORGET', group)),
       hasPath(group) ? deleteAction(group, isQueue) : undefined),

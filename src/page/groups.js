@@ -139,6 +139,11 @@ export function group({ main, parts: [, name = ''], signal }) {
     memberSection, departures, subscribed, partitionSection, queue);
   main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, content);
 
+  function proposeSkip() {
+    for (const form of changes.children) form.propose?.(answer.findings().filter((it) => it.group === name));
+  }
+  answer.element.addEventListener('answer', proposeSkip);
+
   poll(signal, 2000, says, async () => {
     const now = await getGroup(name, signal, { history: DETAIL.full });
     const lag = now.partitions.reduce((sum, each) => sum + each.lag, 0);
@@ -165,7 +170,8 @@ export function group({ main, parts: [, name = ''], signal }) {
     places.element.hidden = isQueue;
     jobs.element.hidden = !isQueue;
     (isQueue ? jobs : places).show(withFacts(now.partitions, seen.partitions, ({ topic, partition }) => `${topic}/${partition}`));
-    renew(changes, topics, () => groupForms(name, topics, isQueue));
+    renew(changes, topics, () => groupForms(name, topics, isQueue, signal));
+    proposeSkip();
     if (isQueue && !queue.firstChild) queue.append(...queueSections(name, signal));
   });
 }

@@ -1,9 +1,10 @@
-// The facts in the view of a group.
+// The facts and forms in the view of a group.
 
+import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 
-import { broker, open, page, unfold } from './harness.mjs';
+import { allowWrites, broker, decide, fill, open, page, registerOrders, reported, submit, unfold } from './harness.mjs';
 
 test('a group shows its topics, an idle member and those that have left', async () => {
   await broker.say('PUT orders x', 'CREATE odrers', 'COMMIT billing odrers 0');
@@ -15,4 +16,37 @@ test('a group shows its topics, an idle member and those that have left', async 
   await (await unfold('Diagnosis')).getByText('That leaves 1 member idle').waitFor();
   for (const consumer of consumers) consumer.end('STOP\n');
   await page.getByRole('region', { name: 'Former members' }).getByText('The consumer at 127.0.0.1:').nth(1).waitFor();
+});
+
+test('a reset commits the offsets that it showed', async () => {
+  await allowWrites();
+  await broker.say('CREATE orders partitions=2', 'PUT orders/0 a', 'PUT orders/0 b', 'PUT orders/1 c', 'COMMIT billing orders/0 0');
+  await open('#/group/billing');
+  await submit('Reset offsets', { 'Reset to': 'latest' });
+  await page.getByText('skips 2 offsets').waitFor();
+  await broker.say('PUT orders/0 late', 'PUT orders/1 late');
+  await decide('Reset');
+  await reported('Reset 2 partitions');
+  assert.match(await broker.say('COMMITTED billing orders'), /^0\t2\t3\t.*\n1\t1\t2\t/m);
+});
+
+test('a skip proposes only the partition that a finding names', async () => {
+  await broker.say('CREATE audit', 'CREATE orders partitions=3', 'COMMIT billing audit 0', 'COMMIT billing orders/0 0');
+  await open('#/group/billing');
+  assert.equal(await (await fill('Skip one record')).getByLabel('Partition').inputValue(), '');
+  // A real stall takes half a minute to be named.
+  const finding = { cause: 'rebalance_loop', severity: 'problem', group: 'billing', text: 'Stuck.', command: 'mini-broker consume --from 0 --count 1 orders/2' };
+  await page.route('**/api/explain*', (route) => route.fulfill({ json: { summary: '1 finding.', findings: [finding], notes: [], omitted: null } }));
+  await page.reload();
+  await (await fill('Skip one record')).getByText('--topic=orders/2 --skip').waitFor();
+  await (await fill('Skip one record', { Topic: 'audit' })).getByText('--topic=audit --skip').waitFor();
+});
+
+test('a skip shows a record as its schema decodes it', async () => {
+  await registerOrders();
+  await broker.produce('orders', 'k', Buffer.from([0, 0, 0, 0, 1, 6]));
+  await broker.say('COMMIT billing orders 0');
+  await open('#/group/billing');
+  await submit('Skip one record');
+  await decide('Cancel', '{"n":3}');
 });

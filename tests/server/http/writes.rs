@@ -360,6 +360,9 @@ fn a_reset_is_planned_whole_and_a_skip_passes_exactly_one_record() {
         json!([{"partition": 0, "from": 0, "to": 4}, {"partition": 1, "from": null, "to": 1}])
     );
     reset(json!({"topic": "t", "to": 3}), 404);
+    reset(json!({"topic": "t", "to": {"0": 3, "1": 3}}), 404);
+    reset(json!({"topic": "t", "to": {"0": 3, "x": 0}}), 400);
+    reset(json!({"topic": "t", "partition": 0, "to": {"0": 3}}), 400);
     reset(json!({"topic": "t", "to": "skip"}), 400);
     reset(json!({"topic": "t", "partition": 2, "to": 0}), 404);
     post(
@@ -374,6 +377,8 @@ fn a_reset_is_planned_whole_and_a_skip_passes_exactly_one_record() {
         reset(skip.clone(), status);
         assert_eq!(committed(), [Some(offset), None]);
     }
+    reset(json!({"topic": "t", "to": {"0": 4, "1": 1}}), 200);
+    assert_eq!(committed(), [Some(4), Some(1)]);
     run(&mut client, &["CONSUME a=20b t"]);
     reset(json!({"topic": "t", "to": "-1h"}), 409);
     reset(json!({"topic": "t", "to": "earliest", "force": true}), 200);

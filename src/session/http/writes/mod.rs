@@ -10,11 +10,12 @@ mod trim;
 
 use serde::de::DeserializeOwned;
 
-use crate::api::{ErrorCode, RequestError, quoted};
+use crate::api::{ErrorCode, OffsetSpec, RequestError, quoted};
 use crate::auth::{Operation, Resource};
 use crate::fs::Fs;
 use crate::protocol::http::{Method, Refusal, Status};
 use crate::protocol::json_record::JsonRecord;
+use crate::protocol::line::offsets;
 
 use super::fault::{Fault, object};
 use super::{Access, Context, Input, Started, Step, parameters};
@@ -114,6 +115,24 @@ fn abort<F: Fs>(id: &str, context: &mut Context<'_, F>) -> Started<F> {
                 .ok_or_else(unknown_outcome),
         )
     }))
+}
+
+/// Parses the member `name` of a body, which has an offset for each partition: `{"0":42,"1":17}`.
+fn offsets_by_partition(
+    name: &str,
+    each: &serde_json::Map<String, serde_json::Value>,
+    partition: Option<u32>,
+) -> Result<Vec<(u32, OffsetSpec)>, Fault> {
+    if partition.is_some() {
+        let message = format!("{name} already names the partitions, so omit partition");
+        return Err(invalid_body(&message));
+    }
+    each.iter()
+        .map(|(key, value)| match key.parse() {
+            Ok(partition) => Ok((partition, offsets::offset(text_of(value).as_bytes())?)),
+            Err(_) => Err(invalid_body(&format!("{key:?} is not a partition number"))),
+        })
+        .collect()
 }
 
 fn unknown_outcome() -> Fault {

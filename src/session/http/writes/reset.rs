@@ -16,14 +16,14 @@ use crate::session::request::Event;
 use crate::session::target;
 use crate::work;
 
-use super::{invalid_body, text_of};
+use super::{invalid_body, offsets_by_partition, text_of};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Body {
     topic: String,
     partition: Option<u32>,
-    /// An offset in any form, or `skip`.
+    /// An offset in any form, an object with one for each partition, or `skip`.
     to: serde_json::Value,
     #[serde(default)]
     dry_run: bool,
@@ -31,13 +31,29 @@ pub(super) struct Body {
     force: bool,
 }
 
+impl Body {
+    /// The partitions to reset, in a topic that has `count`. An offset of `None` skips one record.
+    fn partitions(&self, count: u32) -> Result<Vec<(u32, Option<OffsetSpec>)>, Fault> {
+        if let Some(each) = self.to.as_object() {
+            let each = offsets_by_partition("to", each, self.partition)?.into_iter();
+            return Ok(each.map(|(partition, to)| (partition, Some(to))).collect());
+        }
+        let to = match &*text_of(&self.to) {
+            "skip" if self.partition.is_some() || count == 1 => None,
+            "skip" => return Err(invalid_body("skip needs a partition")),
+            text => Some(offsets::offset(text.as_bytes())?),
+        };
+        Ok(match self.partition {
+            Some(only) => vec![(only, to)],
+            None => (0..count).map(|partition| (partition, to)).collect(),
+        })
+    }
+}
+
 struct Reset {
     group: Vec<u8>,
     body: Body,
-    /// `None` skips one record.
-    to: Option<OffsetSpec>,
-    /// In descending order.
-    unplanned: Vec<u32>,
+    wanted: Vec<(u32, Option<OffsetSpec>)>,
     /// Partition, committed offset and new offset.
     moves: Vec<(u32, Option<i64>, i64)>,
     /// How many of the moves are committed.
@@ -51,17 +67,9 @@ pub(super) fn start<F: Fs>(group: &[u8], body: Body, context: &mut Context<'_, F
     caller.check(Operation::Read, Resource::Topic(topic))?;
     caller.group_overview(group)?;
     let count = caller.find_partition_count(topic)?;
-    let to = match &*text_of(&body.to) {
-        "skip" if body.partition.is_some() || count == 1 => None,
-        "skip" => return Err(invalid_body("skip needs a partition")),
-        text => Some(offsets::offset(text.as_bytes())?),
-    };
     let mut reset = Reset {
         group: group.to_owned(),
-        to,
-        unplanned: body
-            .partition
-            .map_or_else(|| (0..count).rev().collect(), |only| vec![only]),
+        wanted: body.partitions(count)?,
         body,
         moves: Vec::new(),
         done: 0,
@@ -78,15 +86,14 @@ impl Reset {
             let error = caller.commit_error(ticket).cloned();
             return error.map_or(Ok(Continue(Event::NextTurn)), |error| Err(error.into()));
         }
-        while let Some(&partition) = self.unplanned.last() {
-            let is_loaded = !matches!(self.to, Some(OffsetSpec::Time(time))
+        while let Some(&(partition, to)) = self.wanted.get(self.moves.len()) {
+            let is_loaded = !matches!(to, Some(OffsetSpec::Time(time))
                 if !caller.preload(&Request::At(target(partition), time), context.work));
             if !is_loaded {
                 return Ok(Continue(Event::NextTurn));
             }
-            let (from, to) = self.plan(target(partition), caller)?;
+            let (from, to) = self.plan(target(partition), to, caller)?;
             self.moves.push((partition, from, to));
-            self.unplanned.pop();
             work::charge(work::CALL);
             if context.work.is_spent() {
                 return Ok(Continue(Event::NextTurn));
@@ -140,11 +147,12 @@ impl Reset {
     fn plan<F: Fs>(
         &self,
         target: Target<'_>,
+        to: Option<OffsetSpec>,
         caller: &mut Caller<'_, F>,
     ) -> Result<(Option<i64>, i64), Fault> {
         let (topic, partition) = (&self.body.topic, target.partition.unwrap_or(0));
         let progress = caller.group_progress(&self.group, topic, partition)?;
-        let to = match self.to {
+        let to = match to {
             Some(to) => caller.resolve(target, to)?,
             None => caller.next_record(&self.group, target)?.end,
         };

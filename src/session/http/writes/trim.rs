@@ -16,7 +16,7 @@ use crate::session::request::Event;
 use crate::session::target;
 use crate::work;
 
-use super::{invalid_body, text_of};
+use super::{offsets_by_partition, text_of};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,16 +33,7 @@ impl Body {
     fn partitions(&self, count: u32) -> Result<Vec<(u32, OffsetSpec)>, Fault> {
         let parse = |value: &Value| offsets::offset(text_of(value).as_bytes());
         match (&self.before, self.partition) {
-            (Value::Object(_), Some(_)) => Err(invalid_body(
-                "before already names the partitions, so omit partition",
-            )),
-            (Value::Object(each), None) => each
-                .iter()
-                .map(|(name, value)| match name.parse() {
-                    Ok(partition) => Ok((partition, parse(value)?)),
-                    Err(_) => Err(invalid_body(&format!("{name:?} is not a partition number"))),
-                })
-                .collect(),
+            (Value::Object(each), partition) => offsets_by_partition("before", each, partition),
             (value, Some(partition)) => Ok(vec![(partition, parse(value)?)]),
             (value, None) => match parse(value)? {
                 OffsetSpec::Offset(offset) if count > 1 => Err(Fault::bad(format!(
