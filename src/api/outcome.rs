@@ -195,6 +195,11 @@ pub(crate) fn note_failure(error: &str, message: &str) {
     note(|notes| notes.response.add_failure(Failure::new(error, message)));
 }
 
+/// Whether [`note_denial`] would keep another reason for the current request.
+pub(crate) fn has_room_for_denial() -> bool {
+    NOTES.with_borrow(|notes| notes.denials.len() < FAILURES_MAX)
+}
+
 pub(crate) fn note_denial(resource: Option<(ResourceType, &[u8])>, reason: &str) {
     note(|notes| {
         if notes.denials.len() < FAILURES_MAX

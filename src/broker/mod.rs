@@ -33,6 +33,7 @@ mod invariants;
 mod last_backup;
 mod leader_epochs;
 mod limits;
+mod log_allowance;
 mod pace;
 mod partition;
 mod partitioner;

@@ -1,27 +1,30 @@
 //! The list of recently refused requests and connections, of all protocols, and its lines in the log.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
 use crate::api::outcome::Word;
 use crate::api::{Now, counted};
+use crate::auth::ANONYMOUS;
+use crate::clock::earliest;
 use crate::fs::Fs;
 
 use super::Broker;
+use super::log_allowance::LogAllowance;
 
 /// With more entries, the oldest of the client that has the most is dropped.
 const ENTRIES_MAX: usize = 128;
 /// An entry is listed for so long after its last occurrence.
 const LIFETIME: Duration = Duration::from_mins(15);
-/// The log gets each entry once in this interval, and at most [`LOGGED_MAX`] different ones.
-const LOG_INTERVAL: Duration = Duration::from_mins(1);
-const LOGGED_MAX: usize = 30;
+/// Missing things that wait for their line. One sender can have [`ENTRIES_MAX`] of them.
+const DELAYED_MAX: usize = 4 * ENTRIES_MAX;
 /// How long a client has to create what it did not find, before the log reports it.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Who was refused what. Equal subjects share an entry.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Subject {
     pub(crate) protocol: &'static str,
     /// Kafka's client id, or an HTTP client's product. Empty if there is none.
@@ -34,6 +37,17 @@ pub(crate) struct Subject {
     pub(crate) topic: Option<String>,
     pub(crate) group: Option<String>,
     pub(crate) transactional_id: Option<String>,
+}
+
+impl Subject {
+    /// The user, or the host of a client without a login.
+    pub(super) fn sender(&self) -> &str {
+        if self.user == ANONYMOUS {
+            &self.host
+        } else {
+            &self.user
+        }
+    }
 }
 
 /// How an entry is logged and listed.
@@ -95,8 +109,8 @@ impl fmt::Display for Refusal {
 pub(super) struct Refusals {
     /// The newest first.
     entries: VecDeque<Refusal>,
-    /// The end of the log's interval, and what was logged in it.
-    logged: (Duration, Vec<Subject>),
+    /// Denials use it too, and permissions are checked by shared reference.
+    pub(super) allowance: RefCell<LogAllowance>,
     /// The missing things that the log has yet to report, in the order of their deadlines.
     delayed: VecDeque<(Duration, Subject)>,
 }
@@ -123,10 +137,7 @@ impl Refusals {
             RefusalKind::Plain | RefusalKind::Limit | RefusalKind::Injected => {
                 self.log(&refusal, now);
             }
-            RefusalKind::Missing
-                if self.delayed.len() < ENTRIES_MAX
-                    && self.delayed.iter().all(|(_, it)| *it != refusal.subject) =>
-            {
+            RefusalKind::Missing if self.may_delay(&refusal.subject) => {
                 self.delayed
                     .push_back((now + GRACE, refusal.subject.clone()));
             }
@@ -135,17 +146,26 @@ impl Refusals {
         self.entries.push_front(refusal);
     }
 
-    /// One noisy client must not displace the entries of the others.
+    fn may_delay(&self, subject: &Subject) -> bool {
+        let all = self.delayed.iter().map(|(_, it)| it);
+        let mut own = all.filter(|it| it.sender() == subject.sender());
+        self.delayed.len() < DELAYED_MAX
+            && own.clone().count() < ENTRIES_MAX
+            && own.all(|it| it != subject)
+    }
+
+    /// A noisy sender must not displace the entries of others, nor a client those of its sender.
     fn evict(&mut self) {
-        let senders = self
-            .entries
-            .iter()
-            .map(|it| (&it.subject.host, &it.subject.client));
-        let mut senders: Vec<_> = senders.zip(0..).collect();
-        senders.sort_unstable();
-        let oldest = senders.chunk_by(|a, b| a.0 == b.0);
-        let oldest = oldest.filter_map(|run| Some((run.len(), run.last()?.1)));
-        if let Some((_, index)) = oldest.max() {
+        let subjects = self.entries.iter().map(|it| &it.subject).enumerate();
+        let mut keys: Vec<_> = subjects
+            .map(|(index, it)| (it.sender(), (&it.host, &it.client), index))
+            .collect();
+        keys.sort_unstable();
+        let oldest = keys.chunk_by(|a, b| a.0 == b.0).flat_map(|sender| {
+            let clients = sender.chunk_by(|a, b| a.1 == b.1);
+            clients.filter_map(|client| Some((sender.len(), client.len(), client.last()?.2)))
+        });
+        if let Some((.., index)) = oldest.max() {
             self.entries.remove(index);
         }
     }
@@ -159,19 +179,9 @@ impl Refusals {
     }
 
     fn log(&mut self, refusal: &Refusal, now: Duration) {
-        let (until, subjects) = &mut self.logged;
-        if *until <= now {
-            *until = now + LOG_INTERVAL;
-            subjects.clear();
-        }
-        if subjects.len() < LOGGED_MAX && !subjects.contains(&refusal.subject) {
-            subjects.push(refusal.subject.clone());
+        let (allowance, subject) = (self.allowance.get_mut(), &refusal.subject);
+        if allowance.admits(&subject.user, &subject.host, subject, now) {
             log::warn!("refused {refusal}");
-            if subjects.len() == LOGGED_MAX {
-                log::warn!(
-                    "further refusals of this minute are only listed by `mini-broker status`"
-                );
-            }
         }
     }
 }
@@ -192,10 +202,11 @@ impl<F: Fs> Broker<F> {
     /// When [`Self::log_missing`] has something to do.
     #[inline]
     pub(crate) fn refusals_deadline(&self) -> Option<Duration> {
-        self.refusals.delayed.front().map(|(due, _)| *due)
+        let missing = self.refusals.delayed.front().map(|(due, _)| *due);
+        earliest(&[missing, self.refusals.allowance.borrow().deadline()])
     }
 
-    /// Logs what is still missing, if its grace period ends by `until`.
+    /// Logs what is still missing, if its grace period ends by `until`, and what was left out.
     #[cold]
     pub(crate) fn log_missing(&mut self, until: Duration) {
         while let Some((due, subject)) =
@@ -206,6 +217,7 @@ impl<F: Fs> Broker<F> {
                 self.refusals.log(&entry, due);
             }
         }
+        self.refusals.allowance.get_mut().tick(until);
     }
 
     /// Precedes a change of topics: after a deletion, a resolved entry would be listed again.
@@ -234,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_noisy_client_fills_neither_the_list_nor_the_log() {
+    fn a_noisy_client_does_not_fill_the_list() {
         let mut list = Refusals::default();
         let quiet = refusal("quiet", 0, Duration::ZERO);
         list.add(quiet.clone());
@@ -244,7 +256,6 @@ mod tests {
         }
         assert_eq!(list.entries.len(), ENTRIES_MAX);
         assert!(list.find(&quiet.subject).is_some());
-        assert_eq!(list.logged.1.len(), LOGGED_MAX);
     }
 
     #[test]

@@ -611,3 +611,34 @@ fn the_permission_that_a_refused_subject_needs_can_be_granted() {
         assert!(run(dir, line, 2).contains("--literal"));
     }
 }
+
+#[test]
+fn a_noisy_user_hides_no_refusal_of_another() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let server = Server::start(dir, &[]);
+    let [mut root, mut noisy, mut quiet] = [("root", " --admin"), ("noisy", ""), ("quiet", "")]
+        .map(|(user, flag)| {
+            let output = run(dir, &format!("users add {user}{flag}"), 0);
+            log_in(&server, user, output.lines().next().unwrap())
+        });
+    for topic in 0..200 {
+        noisy.ask(&format!("DESCRIBE t{topic}"));
+        if topic == 50 {
+            quiet.ask("PUT invoices x");
+        }
+    }
+    let advice = "acls allow quiet write,create --topic invoices";
+    let answer = root.list("WHY").1.concat();
+    assert!(answer.contains(advice), "{answer}");
+    assert!(
+        answer.contains("acls allow noisy describe --topic t199"),
+        "{answer}"
+    );
+    drop((root, noisy, quiet));
+    assert!(server.stop().success());
+    let log = fs::read_to_string(dir.with_extension("stderr")).unwrap();
+    assert!(log.contains(advice), "{log}");
+    assert_eq!(log.matches("noisy needs").count(), 30, "{log}");
+    assert!(log.contains("left out 170 refusals of user=noisy"), "{log}");
+}

@@ -79,15 +79,13 @@ impl<F: Fs> Caller<'_, F> {
     #[cold]
     fn login_required(&self, kind: ResourceType) -> RequestError {
         if self.lacks_tls() {
-            self.log_refusal(|| {
-                "is refused without TLS; see --plaintext and the listener's protocol".to_owned()
-            });
+            self.log_refusal("is refused without TLS; see --plaintext and the listener's protocol");
             return RequestError::new(
                 Code::TlsRequired(kind),
                 "this broker requires TLS; connect to the same port with TLS",
             );
         }
-        self.log_refusal(|| match &self.identity().certificate_problem {
+        self.log_refusal(&match &self.identity().certificate_problem {
             Some(problem) => format!("sent a request without a login, and {problem}"),
             None if self.identity().is_login_required => "sent a request without a login to a SASL listener, which admits only users; check the client's security.protocol".to_owned(),
             None => "sent a request without a login; `mini-broker users add NAME --out DIR` writes settings for a client".to_owned(),
@@ -113,19 +111,22 @@ impl<F: Fs> Caller<'_, F> {
         // `topic_name` has logged the refusal of a hidden topic.
         if resource != Resource::Topic(HIDDEN_TOPIC.as_bytes()) {
             let broker = self.general();
-            broker.security.log_refusal(self.now().mono, || {
+            let is_logged = self.may_log(&message);
+            if is_logged || outcome::has_room_for_denial() {
                 let exists = broker.store.partition_count(resource.name()).is_some();
                 let policy = &broker.security.policy;
                 let advice = policy.advice(peer, operation, self.classify(resource), exists);
                 let reason = format!("{message}{advice}");
                 outcome::note_denial(Some((kind, resource.name())), &reason);
-                format!("peer={} is refused: {reason}", self.identity().host())
-            });
+                if is_logged {
+                    log::warn!("peer={} is refused: {reason}", self.identity().host());
+                }
+            }
         }
         match principal {
             Principal::Anonymous => {
                 if let Some(problem) = &self.identity().certificate_problem {
-                    self.log_refusal(|| format!("is anonymous: it {problem}"));
+                    self.log_refusal(&format!("is anonymous: it {problem}"));
                 }
                 RequestError::new(Code::AuthRequired(kind), message + "; log in as a user")
             }
@@ -133,12 +134,18 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    fn log_refusal(&self, what: impl FnOnce() -> String) {
-        self.general().security.log_refusal(self.now().mono, || {
-            let what = what();
-            outcome::note_denial(None, &format!("the client {what}"));
-            format!("peer={} {what}", self.identity().host())
-        });
+    fn log_refusal(&self, what: &str) {
+        outcome::note_denial(None, &format!("the client {what}"));
+        if self.may_log(what) {
+            log::warn!("peer={} {what}", self.identity().host());
+        }
+    }
+
+    /// Counts a refusal against the caller's allowance in the log.
+    fn may_log(&self, refusal: &str) -> bool {
+        let (user, host) = (self.identity().principal.name(), self.identity().host());
+        let mut allowance = self.general().refusals.allowance.borrow_mut();
+        allowance.admits(user, &host, refusal, self.now().mono)
     }
 
     /// For `AUTH` and HTTP Basic, which accept the password of any enabled mechanism.

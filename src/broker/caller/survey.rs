@@ -1,6 +1,6 @@
 //! Collects a short answer over several turns, with the permissions of the long explanations.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
 use crate::broker::{Inspection, Pause, Refusal, TopicLags};
 use crate::fs::Fs;
+use crate::ordered::SharedSort;
 use crate::work::{self, Budget};
 
 const GROUPS_MAX: usize = 1000;
@@ -236,9 +237,11 @@ impl<F: Fs> Caller<'_, F> {
         Answer::new(found, &survey.scope(), survey.omitted)
     }
 
-    /// Clients that fail in the same way share an entry.
+    /// A user's clients that fail in the same way share an entry. Senders take turns, so that a
+    /// noisy one cannot fill the answer.
     fn refusal_concerns(&self, survey: &Survey) -> Vec<Concern> {
         let mut seen = HashSet::new();
+        let mut turns: HashMap<&str, usize> = HashMap::new();
         let mut found = Vec::new();
         let broker = self.general();
         // A restore makes its clients start over, and has its own warning for that.
@@ -260,15 +263,19 @@ impl<F: Fs> Caller<'_, F> {
             };
             if is_wanted
                 && seen.insert((
+                    &subject.user,
                     subject.protocol,
                     &subject.error,
                     &subject.group,
                     &subject.topic,
                 ))
             {
-                found.extend(Concern::of_refusal(refusal, self.now().mono));
+                let turn = turns.entry(subject.sender()).or_default();
+                *turn += 1;
+                found.extend(Concern::of_refusal(refusal, self.now().mono).map(|it| (*turn, it)));
             }
         }
-        found
+        found.order_by_key(|(turn, _)| *turn);
+        found.into_iter().map(|(_, concern)| concern).collect()
     }
 }

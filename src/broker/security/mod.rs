@@ -4,7 +4,6 @@ pub(super) mod logins;
 pub(super) mod passwords;
 pub(crate) mod store;
 
-use std::cell::RefCell;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,10 +17,6 @@ use crate::fs::Fs;
 use super::Broker;
 use logins::{FAILURE_DELAY, Logins, Stage};
 use passwords::Passwords;
-
-/// The log gets each refusal once per interval, and at most [`LOGGED_MAX`] different ones.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-const LOGGED_MAX: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Security {
@@ -37,8 +32,6 @@ pub(super) struct Security {
     pub(super) listener_warning: Option<String>,
     /// When paused connections continue.
     pub(super) pauses: Deadlines<ConnectionId>,
-    /// The end of the current interval, and the refusals logged in it.
-    logged: RefCell<(Duration, Vec<String>)>,
 }
 
 impl Security {
@@ -81,21 +74,6 @@ impl Security {
         self.logins.forget(connection);
         self.meters.forget(connection);
         self.pauses.remove(&connection);
-    }
-
-    pub(super) fn log_refusal(&self, now: Duration, line: impl FnOnce() -> String) {
-        let (until, lines) = &mut *self.logged.borrow_mut();
-        if *until <= now {
-            *until = now + LOG_INTERVAL;
-            lines.clear();
-        }
-        if lines.len() < LOGGED_MAX {
-            let line = line();
-            if !lines.contains(&line) {
-                log::warn!("{line}");
-                lines.push(line);
-            }
-        }
     }
 }
 
@@ -161,6 +139,8 @@ impl<F: Fs> Broker<F> {
         }
         self.security.policy = policy;
         self.security.is_changed = true;
+        // The same refusal may need other advice now.
+        self.refusals.allowance.get_mut().end_interval();
         // Regex subscriptions match only visible topics.
         self.store.topics.raise_version();
         Ok(())
