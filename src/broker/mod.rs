@@ -79,10 +79,10 @@ pub(crate) use write::deferred::Deferral;
 pub(crate) use write::record_check::RecordCheck;
 
 pub(crate) use crate::storage::Prefetch;
-#[cfg(feature = "schemas")]
-pub(crate) use caller::SchemaRecord;
 pub(crate) use caller::Survey;
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
+#[cfg(feature = "schemas")]
+pub(crate) use caller::{SchemaRecord, audit};
 pub(crate) use coordinator::appends::ProduceOptions;
 pub(crate) use diagnosis::answer::Concern;
 pub(crate) use diagnosis::topic::{Inspection, Pause};

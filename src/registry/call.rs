@@ -95,6 +95,7 @@ pub(crate) struct Change {
     pub(super) needs: Operation,
     pub(super) subject: String,
     pub(super) records: Vec<SchemaRecord>,
+    pub(super) audit_line: String,
     pub(crate) body: Vec<u8>,
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::auth::Operation::{Alter, Describe, Write};
-use crate::broker::SchemaRecord;
+use crate::broker::{SchemaRecord, audit};
 use crate::fs::Fs;
 use crate::ordered::CollectTree;
 
@@ -51,11 +51,12 @@ const UNSUPPORTED: [(&str, Code); 6] = [
     ("alias", Code::InvalidLevel),
 ];
 
-fn change(subject: String, records: Vec<SchemaRecord>, body: &Value) -> Reply {
+fn change(subject: String, records: Vec<SchemaRecord>, body: &Value, audit_line: String) -> Reply {
     Reply::Change(Change {
         needs: Alter,
         subject,
         records,
+        audit_line,
         body: encode(body),
     })
 }
@@ -126,6 +127,12 @@ impl<F: Fs> Call<'_, F> {
         (versions, last): (&[&Version], &Version),
         is_whole: bool,
     ) -> Handled {
+        let numbers: Value = versions.iter().map(|version| version.number).collect();
+        let line = format!(
+            "deleted {} versions={numbers} permanent={}",
+            audit::object("subject", &subject),
+            last.is_deleted
+        );
         let mut records = Vec::new();
         if last.is_deleted {
             // After a trim, the highest id that remains may not be the highest that was given.
@@ -156,7 +163,7 @@ impl<F: Fs> Call<'_, F> {
             );
         }
         if !is_whole {
-            return Ok(change(subject, records, &json!(last.number)));
+            return Ok(change(subject, records, &json!(last.number), line));
         }
         for setting in [Setting::Config, Setting::Mode] {
             let Some(members) = self.own(setting, &subject) else {
@@ -170,15 +177,32 @@ impl<F: Fs> Call<'_, F> {
                 records.extend(self.unset(setting, &subject));
             }
         }
-        Ok(change(
-            subject,
-            records,
-            &versions.iter().map(|version| version.number).collect(),
-        ))
+        Ok(change(subject, records, &numbers, line))
     }
 
     fn own(&self, setting: Setting, scope: &str) -> Option<&Map<String, Value>> {
         self.state.settings.get(&(setting, scope.to_owned()))
+    }
+
+    /// Describes for the log how a scope's own setting is about to change.
+    fn setting_line(
+        &self,
+        setting: Setting,
+        scope: &str,
+        new: Option<&Map<String, Value>>,
+    ) -> String {
+        let [before, after] = [self.own(setting, scope), new].map(|members| {
+            let values = setting.members().iter().filter_map(|&(name, stored, _)| {
+                let value = members?.get(stored)?.to_string();
+                Some((name, value.trim_matches('"').to_owned()))
+            });
+            values.collect::<audit::Values>()
+        });
+        let object = match scope {
+            "" => "defaults=registry".to_owned(),
+            _ => audit::object("subject", scope),
+        };
+        format!("altered {object}{}", audit::differences(&before, &after))
     }
 
     fn unset(&self, setting: Setting, scope: &str) -> Vec<SchemaRecord> {
@@ -244,7 +268,8 @@ impl<F: Fs> Call<'_, F> {
             .describe(setting, &scope, false)
             .map_err(|_| refusal!(NoSubject, "{} not found.", subject_in_full(&scope)))?;
         let records = self.unset(setting, &scope);
-        Ok(change(scope, records, &before))
+        let line = self.setting_line(setting, &scope, None);
+        Ok(change(scope, records, &before, line))
     }
 
     pub(crate) fn put_setting(&self, setting: Setting, name: &str) -> Handled {
@@ -297,8 +322,9 @@ impl<F: Fs> Call<'_, F> {
             }
         }
         members.extend((!scope.is_empty()).then(|| ("subject".to_owned(), json!(scope))));
+        let line = self.setting_line(setting, &scope, Some(&members));
         let record = Key::Setting(setting, scope.clone()).record(&members.into());
-        Ok(change(scope, vec![record], &response))
+        Ok(change(scope, vec![record], &response, line))
     }
 
     /// The members of the request's body, at least one.

@@ -120,6 +120,12 @@ impl Registry {
             return Err(RequestError::new(ErrorCode::Corrupt, message));
         }
         let on = subject::resource(&change.subject);
-        caller.append_schemas(change.needs, on, self.replica.next_offset, &change.records)
+        caller.append_schemas(
+            change.needs,
+            on,
+            self.replica.next_offset,
+            &change.records,
+            &change.audit_line,
+        )
     }
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::api::quoted;
 use crate::auth::Operation::{Alter, Describe, Write};
 use crate::auth::Resource;
+use crate::broker::audit;
 use crate::fs::Fs;
 use crate::schema::Direction::{self, Backward, Forward};
 use crate::schema::{Dialect, Error, IMPORTS_MAX, Language};
@@ -262,6 +263,12 @@ impl<F: Fs> Call<'_, F> {
         records.push(record);
         Ok(Reply::Change(Change {
             needs: Write,
+            audit_line: format!(
+                "registered {} version={} id={}",
+                audit::object("subject", &subject),
+                version.number,
+                version.id
+            ),
             subject,
             records,
             body,

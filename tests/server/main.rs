@@ -7,6 +7,7 @@
 )]
 
 mod addresses;
+mod audit;
 mod clients;
 mod edge;
 mod full_disk;

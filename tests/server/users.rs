@@ -642,3 +642,17 @@ fn a_noisy_user_hides_no_refusal_of_another() {
     assert_eq!(log.matches("noisy needs").count(), 30, "{log}");
     assert!(log.contains("left out 170 refusals of user=noisy"), "{log}");
 }
+
+#[test]
+fn the_log_names_the_user_and_address_of_a_change() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let output = run(dir, "users add carol --admin", 0);
+    let server = Server::start(dir, &[]);
+    let mut carol = log_in(&server, "carol", output.lines().next().unwrap());
+    carol.ask("CREATE orders");
+    carol.ask("DELETE orders");
+    let peer = carol.stream().local_addr().unwrap();
+    let line = format!("audit] peer={peer} user=carol deleted topic=orders\n");
+    assert!(server.log().contains(&line), "{}", server.log());
+}

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Caller;
+use super::audit::object;
 use crate::api::faults::Rule;
 use crate::api::{RequestError, Target};
 use crate::auth::Operation::{Alter, Read, Write};
@@ -14,7 +15,10 @@ use crate::fs::Fs;
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn add_fault(&mut self, rule: Rule) -> Result<Rc<FaultRule>, RequestError> {
         let now = self.now().mono;
-        self.authorize(Alter, Cluster)?.add_fault(rule, now)
+        let added = self.authorize(Alter, Cluster)?.add_fault(rule, now)?;
+        let rule = object("rule", &added.rule.text);
+        self.audit(format_args!("added fault={} {rule}", added.id));
+        Ok(added)
     }
 
     pub(crate) fn list_faults(&self) -> Result<Vec<Rc<FaultRule>>, RequestError> {
@@ -31,7 +35,7 @@ impl<F: Fs> Caller<'_, F> {
                 broker.security.pauses.set(delay.connection, now);
             }
         }
-        log::info!("fault={id} removed");
+        self.audit(format_args!("removed fault={id}"));
         Ok(())
     }
 

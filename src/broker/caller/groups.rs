@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Caller;
+use super::audit::{differences, object, values_of};
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{
     Code, CommitFigures, CommittedOffset, GroupDescription, GroupDetails, GroupFault, GroupKind,
@@ -153,7 +154,15 @@ impl<F: Fs> Caller<'_, F> {
         members: &[(&str, Option<&str>)],
     ) -> Result<Vec<Result<(), GroupFault>>, RequestError> {
         let now = self.now();
-        Ok(self.coordinator(group)?.leave_group(group, members, now))
+        let results = self.coordinator(group)?.leave_group(group, members, now);
+        for (member, result) in members.iter().zip(&results) {
+            // A member that leaves by itself gives its member id.
+            if let (("", Some(instance)), Ok(())) = (*member, result) {
+                let (group, instance) = (object("group", group), object("instance", instance));
+                self.audit(format_args!("removed member {group} {instance}"));
+            }
+        }
+        Ok(results)
     }
 
     pub(crate) fn describe_group(&self, group: &str) -> Result<GroupDescription, RequestError> {
@@ -228,7 +237,12 @@ impl<F: Fs> Caller<'_, F> {
     /// Makes the deletions of groups and offsets durable that this request was allowed to make.
     pub(crate) fn sync_deletions(&mut self) -> Result<(), RequestError> {
         let now = self.now();
-        self.own_state().coordinator().sync_deletions(now)
+        let lines = self.deletion_lines();
+        self.own_state().coordinator().sync_deletions(now)?;
+        for line in lines {
+            self.audit(line);
+        }
+        Ok(())
     }
 
     pub(crate) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
@@ -531,8 +545,18 @@ impl<F: Fs> Caller<'_, F> {
                 subject.unwrap_or_default()
             )
         });
+        let before = values_of(self.general().groups.configs.settings(group));
         self.authorize_change(AlterConfigs, Group(group.as_bytes()))?
             .coordinator()
-            .alter_group_configs(group, changes, user, validate_only, now)
+            .alter_group_configs(group, changes, user, validate_only, now)?;
+        if !validate_only {
+            let after = values_of(self.general().groups.configs.settings(group));
+            let group = self.group_object(group.as_bytes());
+            self.audit(format_args!(
+                "altered {group}{}",
+                differences(&before, &after)
+            ));
+        }
+        Ok(())
     }
 }

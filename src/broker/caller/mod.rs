@@ -3,6 +3,7 @@
 //! The event loop lends a session a [`Gate`], and the session turns it into a [`Caller`] by presenting its [`Identity`]. The fields of both are
 //! private to `gate.rs`, so an operation in any other file here gets the broker only by naming the permission that it needs.
 
+pub(crate) mod audit;
 mod diagnosis;
 mod estimates;
 mod faults;

@@ -11,6 +11,7 @@ use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Activity, Broker, ConsumeId, Outcome, Resumed};
 use crate::fs::Fs;
+use crate::record::Isolation;
 use crate::work::Budget;
 
 use super::Caller;
@@ -57,19 +58,36 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Outcome, RequestError> {
         let group = &group_name(group)?;
         self.observe(group, activity, [target.topic]);
-        self.dispatch(&Request::Commit {
+        let commit = |offset| Request::Commit {
             group,
             target,
             offset,
-        })
+        };
+        // The workers of a queue never commit.
+        if activity != Activity::Reset && self.general().groups.as_share(group).is_none() {
+            return self.dispatch(&commit(offset));
+        }
+        let now = self.now();
+        let store = &mut self.authorize_request(&commit(offset))?.store;
+        let resolved = store
+            .find_partition(target)
+            .and_then(|(key, _)| store.offset_of(key, offset, Isolation::Committed, now));
+        let offset = store.counted(resolved)?;
+        let line = self.reset_line(group, target, Some(offset));
+        self.dispatch(&commit(OffsetSpec::Offset(offset)))
+            .inspect(|_| self.audit(line))
     }
 
     fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
         let (reader, now) = (self.reader(), self.now());
         let refusal = self.general().store.schemas_refusal(request);
+        let draft = self.begin_audit(request);
         let broker = self.authorize_request(request)?;
         let handled = refusal.map_or_else(|| broker.handle_for(reader, request, now), Err);
         let mut outcome = broker.store.counted(handled)?;
+        if let Some(draft) = draft {
+            self.finish_audit(&draft, request, &outcome);
+        }
         if let Outcome::Reply(response) = &mut outcome {
             self.omit_hidden(request, response);
         }

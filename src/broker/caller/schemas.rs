@@ -94,6 +94,7 @@ impl<F: Fs> Caller<'_, F> {
         resource: Resource<'_>,
         offset: i64,
         records: &[SchemaRecord],
+        audit_line: &str,
     ) -> Result<Option<Run>, RequestError> {
         let now = self.now();
         let broker = self.authorize_change(operation, resource)?;
@@ -146,7 +147,7 @@ impl<F: Fs> Caller<'_, F> {
             .append_many(TARGET, &first.into(), records, now)
         {
             (_, Some(error)) => Err(error),
-            (run, None) => Ok(run),
+            (run, None) => Ok(run.inspect(|_| self.audit(audit_line))),
         }
     }
 

@@ -76,12 +76,17 @@ impl<F: Fs> Caller<'_, F> {
             return Ok(());
         };
         policy.end_batch();
+        let quotas = self.general().security.policy.quotas();
+        let lines = changes.iter().map(|change| match change {
+            Change::SetQuota(key, _) => format!("{change} (was {})", quotas.get(key).unwrap_or(&0)),
+            _ => change.to_string(),
+        });
+        let lines: Vec<_> = lines.collect();
         let now = self.now();
         self.authorize_change(operation_of(first), Cluster)?
             .set_policy(policy, now)?;
-        let (peer, by) = (self.identity().peer(), self.identity().principal.name());
-        for change in changes {
-            log::info!("peer={peer} user={by} changed security: {change}");
+        for line in lines {
+            self.audit(format_args!("changed security: {line}"));
         }
         for warning in self.general().security.policy.unchanged_passwords(changes) {
             log::info!("{warning}");

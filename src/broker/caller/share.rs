@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Caller;
+use super::audit::object;
 use crate::api::share::{
     Ack, Jobs, PartitionId, Receipt, SessionKey, ShareFetch, ShareFetched, ShareProgress, Take,
 };
@@ -235,9 +236,21 @@ impl<F: Fs> Caller<'_, F> {
         let results = offsets.iter().map(check).collect();
         let mut starts: Vec<_> = starts.into_iter().collect();
         starts.order_by_key(|(key, _)| *key);
+        let lines = starts.iter().map(|&(key, offset)| {
+            let (topic, number) = self.general().store.place(key);
+            let target = Target {
+                topic: topic.as_bytes(),
+                partition: Some(number),
+            };
+            self.reset_line(group.as_bytes(), target, Some(offset))
+        });
+        let lines: Vec<_> = lines.collect();
         self.authorize_change(Read, resource)?
             .coordinator()
             .set_share_starts(group, &starts, now)?;
+        for line in lines {
+            self.audit(line);
+        }
         Ok(results)
     }
 
@@ -272,6 +285,10 @@ impl<F: Fs> Caller<'_, F> {
         self.authorize_change(Delete, resource)?
             .coordinator()
             .delete_share_topics(group, &allowed, now)?;
+        for topic in allowed {
+            let (queue, topic) = (object("queue", group), object("topic", topic));
+            self.audit(format_args!("reset {queue} {topic} offset=unset"));
+        }
         Ok(results)
     }
 }

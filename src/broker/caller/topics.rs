@@ -1,11 +1,12 @@
 //! Topics, their settings, and facts about the broker.
 
 use super::Caller;
+use super::audit::{Values, differences, values_of};
 use crate::api::{Now, PartitionFigures, Request, RequestError, Target, Times, TopicSummary};
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use crate::auth::Resource::{Cluster, Topic};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
-use crate::broker::configs::{InForce, Level, Overrides, Setting, keys};
+use crate::broker::configs::{InForce, Level, Overrides, Setting, Source, keys};
 use crate::broker::store::Store;
 use crate::broker::{Preview, Settings, registry};
 use crate::fs::Fs;
@@ -265,10 +266,26 @@ impl<F: Fs> Caller<'_, F> {
             .store
             .altered_defaults(level, changes)?;
         if !validate_only {
+            let before = self.defaults_at(level);
             let broker = self.authorize_change(AlterConfigs, Cluster)?;
             broker.store.look_at_owner(now)?;
             broker.store.set_defaults(defaults, now)?;
+            let changes = differences(&before, &self.defaults_at(level));
+            let scope = match level {
+                Level::Node => "broker",
+                Level::Cluster => "cluster",
+            };
+            self.audit(format_args!("altered defaults={scope}{changes}"));
         }
         Ok(())
+    }
+
+    /// The defaults of one level, even where a higher one overrides them.
+    fn defaults_at(&self, level: Level) -> Values {
+        let mut settings = self.general().store.defaults_by_source.describe_broker();
+        for setting in settings.iter_mut().filter(|_| level == Level::Cluster) {
+            setting.values.retain(|it| it.2 != Source::Node);
+        }
+        values_of(settings)
     }
 }

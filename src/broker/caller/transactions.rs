@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::Caller;
+use super::audit::object;
 use crate::api::word::group_name;
 use crate::api::{
     CommittedOffset, Membership, OffsetSpec, PartitionKey, Payload, ProducerDescription,
@@ -33,11 +34,25 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<ProducerEpoch, RequestError> {
         let (address, now) = (self.identity().address, self.now());
         let broker = self.authorize_txn(id)?;
+        let was_open = broker.transactions.is_ongoing(id);
         let producer = broker
             .coordinator()
-            .init_transactional(id, timeout_ms, own, now)?;
-        broker.transactions.note_address(id, address);
-        Ok(producer)
+            .init_transactional(id, timeout_ms, own, now);
+        if producer.is_ok() {
+            broker.transactions.note_address(id, address);
+        }
+        // This is how Kafka's tools abort a transaction.
+        if was_open && own.is_none() {
+            self.audit_if_aborted(id);
+        }
+        producer
+    }
+
+    /// Follows a request for an id whose transaction was open.
+    fn audit_if_aborted(&self, id: &str) {
+        if !self.general().transactions.is_ongoing(id) {
+            self.audit(format_args!("aborted {}", object("transaction", id)));
+        }
     }
 
     /// Whether a partition may be added to a transaction.
@@ -145,11 +160,15 @@ impl<F: Fs> Caller<'_, F> {
             Some(id) => self.authorize_txn(id)?,
             None => self.own_state(),
         };
+        let open = id.filter(|id| broker.transactions.is_ongoing(id));
         let has_begun = broker
             .coordinator()
             .begin_transaction(connection, id, timeout_ms, now)?;
         if let Ok((id, _)) = broker.transactions.of_connection(connection) {
             broker.transactions.note_address(&id, address);
+        }
+        if let Some(id) = open {
+            self.audit_if_aborted(id);
         }
         Ok(has_begun)
     }
@@ -227,7 +246,10 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), RequestError> {
         let now = self.now();
         let transactions = &mut self.authorize_txn(id)?.transactions;
-        transactions.abort(id, "TXN ABORT named its id", now);
+        if transactions.is_ongoing(id) {
+            transactions.abort(id, "TXN ABORT named its id", now);
+            self.audit_if_aborted(id);
+        }
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Coordinator;
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{ApiError, CommittedOffset, HeartbeatFault, Now, RequestError, Target, quoted};
+use crate::api::{ApiError, CommittedOffset, HeartbeatFault, Now, RequestError, Target};
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{self, Commit, OffsetKey, Place, TOPIC};
@@ -228,7 +228,6 @@ impl<F: Fs> Coordinator<'_, F> {
             self.store
                 .append_state(OFFSETS, &metadata::key(&[configs::TAG, group]), value, now)?;
         self.store.sync_state(OFFSETS, end, now)?;
-        log::info!("group={} has configs={json}", quoted(group.as_bytes()));
         for &(name, _) in changes {
             if name.ends_with(".assignment.interval.ms") && overrides.contains_key(name) {
                 log::warn!("the group config {name} has no effect: assignments are never delayed");

@@ -29,7 +29,6 @@ impl<F: Fs> Store<F> {
         self.check_overrides(&topic.overrides, &overrides)?;
         self.allow_settings(&overrides)?;
         let count = topic.partition_count();
-        let old = topic_file((&topic.name, topic.uuid), count, &topic.overrides);
         let new = topic_file((&topic.name, topic.uuid), count, &overrides);
         if let Err(error) = self.data_dir.write_topic(&new) {
             self.take_back_change(id);
@@ -39,20 +38,6 @@ impl<F: Fs> Store<F> {
             topic.is_doubtful = false;
         }
         self.put_in_force(id, overrides, now);
-        let changes = configs.iter().map(|(name, _)| {
-            let [before, after] = [&old, &new].map(|file| {
-                file.configs
-                    .iter()
-                    .find(|(set, _)| set == name)
-                    .map_or("default", |(_, value)| value)
-            });
-            format!("{}={after} (was {before})", name.escape_debug())
-        });
-        log::info!(
-            "altered topic={} {}",
-            new.name,
-            changes.collect::<Vec<_>>().join(" ")
-        );
         Ok(Response::Done)
     }
 
@@ -95,10 +80,6 @@ impl<F: Fs> Store<F> {
             }
             return Err(errors::of_system(&error));
         }
-        log::info!(
-            "altered defaults: [{}]",
-            text.trim_end().replace('\n', ", ")
-        );
         self.defaults_by_source = new;
         self.apply_defaults(now);
         Ok(())
@@ -296,8 +277,6 @@ impl<F: Fs> Store<F> {
             // Who stands below it hears of it; files that hold nothing else go soon.
             self.waiters.wake(key);
             self.retention.ask(key, Rules::LogStart);
-            let (topic, partition) = self.place(key);
-            log::info!("trimmed topic={topic} partition={partition} earliest={earliest}");
         }
         Ok(Response::Trimmed { earliest, latest })
     }

@@ -265,7 +265,6 @@ impl<F: Fs> Store<F> {
             lent,
         });
         self.delete_slice();
-        log::info!("deleted topic={name}");
     }
 
     /// Waits for work beside the loop that makes files in the topic's directories. Where it failed, the deletion removes what there is all the same.

@@ -219,6 +219,10 @@ impl Transactions {
         });
     }
 
+    pub(in crate::broker) fn is_ongoing(&self, id: &str) -> bool {
+        matches!(self.by_id.get(id), Some(txn) if txn.is_ongoing())
+    }
+
     /// Adds a partition to the open transaction, or opens one with it.
     pub(in crate::broker) fn add_partition(
         &mut self,

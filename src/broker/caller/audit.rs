@@ -1,0 +1,184 @@
+//! The log's line for each administrative change: who made it, from where, and what it replaced.
+//!
+//! `tests/tidy/audit.rs` fails for an operation that changes something without such a line.
+
+use std::fmt::Display;
+
+use super::Caller;
+use crate::api::{Request, Target, as_word, as_word_up_to};
+use crate::broker::Outcome;
+use crate::broker::configs::Setting;
+use crate::fs::Fs;
+
+const LOG_TARGET: &str = "mini_broker::audit";
+
+/// Long names may differ only at their end.
+const NAME_BYTES_MAX: usize = 1024;
+
+/// The state of an object, as names and values.
+pub(crate) type Values = Vec<(&'static str, String)>;
+
+/// An object in a line, such as `topic=orders`.
+pub(crate) fn object(kind: &str, name: impl AsRef<[u8]>) -> String {
+    format!("{kind}={}", as_word_up_to(name.as_ref(), NAME_BYTES_MAX))
+}
+
+/// Each value that differs, as ` name=new (was old)`.
+pub(crate) fn differences(before: &Values, after: &Values) -> String {
+    let find = |values: &Values, name: &str| {
+        let (_, value) = values.iter().find(|it| it.0 == name)?;
+        Some(as_word_up_to(value.as_bytes(), NAME_BYTES_MAX))
+    };
+    let changed = after.iter().filter(|it| !before.contains(it));
+    let removed = before
+        .iter()
+        .filter(|old| after.iter().all(|new| new.0 != old.0));
+    let mut text = String::new();
+    for &(name, _) in changed.chain(removed) {
+        let [old, new] = [before, after].map(|it| find(it, name).unwrap_or_else(|| "unset".into()));
+        text.extend([" ", name, "=", &new, " (was ", &old, ")"]);
+    }
+    text
+}
+
+/// The values in force.
+pub(super) fn values_of(settings: Vec<Setting>) -> Values {
+    let value = |it: Setting| Some((it.name, it.values.into_iter().next()?.1));
+    settings.into_iter().filter_map(value).collect()
+}
+
+/// A line that is begun before a request, while the old state still exists.
+pub(super) struct Draft {
+    action: String,
+    before: Values,
+}
+
+impl<F: Fs> Caller<'_, F> {
+    /// Logs a change that the caller has made.
+    pub(super) fn audit(&self, change: impl Display) {
+        let user = object("user", self.identity().principal.name());
+        let peer = as_word(self.identity().peer().as_bytes());
+        log::info!(target: LOG_TARGET, "peer={peer} {user} {change}");
+    }
+
+    /// `None` unless the request is administrative.
+    pub(super) fn begin_audit(&self, request: &Request<'_>) -> Option<Draft> {
+        let action = match *request {
+            Request::Create {
+                topic,
+                partitions,
+                ref configs,
+            } => {
+                let count = partitions.unwrap_or_else(|| self.defaults().partitions());
+                let mut words = vec![object("topic", topic), format!("partitions={count}")];
+                words.extend(configs.iter().map(|(name, value)| object(name, value)));
+                format!("created {}", words.join(" "))
+            }
+            Request::Partitions(topic, count) => {
+                let old = self.general().store.partition_count(topic).unwrap_or(0);
+                format!(
+                    "altered {} partitions={count} (was {old})",
+                    object("topic", topic)
+                )
+            }
+            Request::Alter { topic, .. } => format!("altered {}", object("topic", topic)),
+            Request::Trim(target, _) => format!("trimmed {}", partition(target)),
+            Request::Delete(topic) => format!("deleted {}", object("topic", topic)),
+            Request::Forget(group) => format!("deleted {}", self.group_object(group)),
+            // Only `commit_as` can tell a reset from a consumer's commit.
+            Request::Commit { .. }
+            | Request::Append(..)
+            | Request::Read { .. }
+            | Request::Fetch { .. }
+            | Request::Tail(_)
+            | Request::Explain(..)
+            | Request::Consume(_)
+            | Request::Ack { .. }
+            | Request::Committed { .. }
+            | Request::Offsets(_)
+            | Request::At(..)
+            | Request::Segments(_)
+            | Request::Describe(_)
+            | Request::Topics
+            | Request::Groups
+            | Request::Stats
+            | Request::Stop
+            | Request::Sync => return None,
+        };
+        let before = self.values_changed_by(request);
+        Some(Draft { action, before })
+    }
+
+    /// Follows a request that has succeeded.
+    pub(super) fn finish_audit(&self, draft: &Draft, request: &Request<'_>, outcome: &Outcome) {
+        let changes = match outcome {
+            Outcome::Parked => " (in progress)".to_owned(),
+            _ => differences(&draft.before, &self.values_changed_by(request)),
+        };
+        // Kafka Streams repeats its trims, whether or not there is anything to delete.
+        if !(changes.is_empty() && matches!(request, Request::Trim(..))) {
+            self.audit(format_args!("{}{changes}", draft.action));
+        }
+    }
+
+    fn values_changed_by(&self, request: &Request<'_>) -> Values {
+        let store = &self.general().store;
+        let values = match *request {
+            Request::Alter { topic, .. } => store
+                .topics
+                .named(topic)
+                .map(|topic| values_of(store.defaults_by_source.describe_topic(&topic.overrides))),
+            Request::Trim(target, _) => store
+                .find_partition(target)
+                .ok()
+                .and_then(|(key, _)| store.log(key))
+                .map(|log| vec![("earliest", log.log_start_offset().to_string())]),
+            _ => None,
+        };
+        values.unwrap_or_default()
+    }
+
+    pub(super) fn group_object(&self, group: &[u8]) -> String {
+        let is_queue = self.general().groups.as_share(group).is_some();
+        object(if is_queue { "queue" } else { "group" }, group)
+    }
+
+    /// Describes a reset that is about to be made. `None` deletes the offset.
+    pub(super) fn reset_line(&self, group: &[u8], target: Target<'_>, to: Option<i64>) -> String {
+        let (topic, number) = (
+            String::from_utf8_lossy(target.topic),
+            target.partition.unwrap_or(0),
+        );
+        let progress = self.general().progress_of(group, &topic, number).ok();
+        let [old, new] = [progress.and_then(|it| it.committed), to]
+            .map(|offset| offset.map_or_else(|| "unset".to_owned(), |it| it.to_string()));
+        let (group, partition) = (self.group_object(group), partition(target));
+        format!("reset {group} {partition} offset={new} (was {old})")
+    }
+
+    /// Describes the deletions of groups and offsets that are about to be stored.
+    pub(super) fn deletion_lines(&self) -> Vec<String> {
+        let groups = &self.general().groups;
+        let whole = &groups.deletions.groups;
+        let mut lines = Vec::new();
+        for group in whole {
+            lines.push(format!("deleted {}", self.group_object(group)));
+        }
+        for key in &groups.deletions.offsets {
+            let place = key.place();
+            if !whole.contains(place.group) && groups.committed.get(place).is_some() {
+                let target = Target {
+                    topic: place.topic.as_bytes(),
+                    partition: Some(place.partition),
+                };
+                lines.push(self.reset_line(place.group, target, None));
+            }
+        }
+        lines
+    }
+}
+
+fn partition(target: Target<'_>) -> String {
+    let number = target.partition.unwrap_or(0);
+    format!("{} partition={number}", object("topic", target.topic))
+}

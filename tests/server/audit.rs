@@ -1,0 +1,116 @@
+//! The log's lines about administrative changes, in each protocol.
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::harness::{BINARY, Server};
+
+/// Runs a script whose lines are `REQUEST`, which must log nothing, or `REQUEST => CHANGE`.
+fn check(script: &str) {
+    let temp = tempfile::tempdir().unwrap();
+    let flags = ["--http-writes", "--log-format=json"];
+    let server = Server::start(&temp.path().join("data"), &flags);
+    let (mut client, mut seen) = (server.client(), 0);
+    for step in script.lines().map(str::trim) {
+        let mut parts = step.split(" => ");
+        let request = parts.next().unwrap();
+        let response = match request.split_once(' ').unwrap() {
+            (name, args) if name.starts_with("kafka-") => kafka(&server, name, args),
+            (method, rest) if rest.starts_with('/') => http(&server, method, rest),
+            ("other:", line) => server.client().ask(line),
+            _ => client.ask(request),
+        };
+        let logged = changes(&server).split_off(seen);
+        assert_eq!(logged, parts.collect::<Vec<_>>(), "{request}: {response}");
+        seen += logged.len();
+    }
+}
+
+fn changes(server: &Server) -> Vec<String> {
+    let log = server.log();
+    let lines = log
+        .lines()
+        .filter(|it| it.contains(r#""target":"mini_broker::audit""#));
+    let change = |line| {
+        let entry: Value = serde_json::from_str(line).unwrap();
+        let message = entry["message"].as_str().unwrap();
+        assert!(message.starts_with("peer=127.0.0.1:"), "{message}");
+        message.split_once(" user=ANONYMOUS ").unwrap().1.to_owned()
+    };
+    lines.map(change).collect()
+}
+
+fn kafka(server: &Server, name: &str, args: &str) -> String {
+    let mut command = Command::new(BINARY);
+    command.arg0(name).args(args.split(' '));
+    command.args(["--bootstrap-server", &server.address.to_string()]);
+    format!("{:?}", command.output().unwrap())
+}
+
+fn http(server: &Server, method: &str, rest: &str) -> String {
+    let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
+    let mut client = server.client();
+    client.send(format!(
+        "{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    ));
+    client.rest()
+}
+
+#[test]
+fn changes_are_logged_but_traffic_and_failures_are_not() {
+    check(
+        r#"CREATE t retention.ms=7200000 => created topic=t partitions=1 retention.ms=7200000
+        CREATE t
+        ALTER t retention.ms=default => altered topic=t retention.ms=604800000 (was 7200000)
+        PARTITIONS t 2 => altered topic=t partitions=2 (was 1)
+        PUT t/1 x
+        COMMIT a=20b t/1 0
+        COMMIT a=20b t/1 9 reset=true
+        COMMIT a=20b t/1 latest reset=true => reset group="a b" topic=t partition=1 offset=1 (was 0)
+        FORGET a=20b => deleted group="a b"
+        other: TAKE q t on_close=release
+        other: QUEUE q share.delivery.count.limit=3 => altered queue=q share.delivery.count.limit=3 (was 5)
+        TRIM t/1 1 => trimmed topic=t partition=1 earliest=1 (was 0)
+        TRIM t/1 1
+        SECURITY quota default - consumer_byte_rate 9 => changed security: quota default - consumer_byte_rate 9 (was 0)
+        TXN BEGIN id=pay timeout=600000
+        PUT t/0 x
+        other: TXN BEGIN id=pay => aborted transaction=pay
+        other: DELETE t => deleted topic=t"#,
+    );
+}
+
+#[test]
+fn changes_by_kafka_clients_are_logged() {
+    check(
+        "kafka-topics --create --topic t => created topic=t partitions=1
+        kafka-configs --alter --topic t --add-config retention.bytes=9 => altered topic=t retention.bytes=9 (was -1)
+        kafka-configs --alter --entity-type brokers --entity-default --add-config log.retention.bytes=8 => altered defaults=cluster log.retention.bytes=8 (was -1)
+        COMMIT g t 0
+        kafka-consumer-groups --delete --group g => deleted group=g
+        kafka-topics --delete --topic t => deleted topic=t",
+    );
+}
+
+#[test]
+fn changes_over_http_are_logged() {
+    check(
+        r#"PUT t x
+        COMMIT g t 0
+        POST /api/groups/g/reset {"topic":"t","to":"skip","dry_run":true}
+        POST /api/groups/g/reset {"topic":"t","to":"skip"} => reset group=g topic=t partition=0 offset=1 (was 0)
+        DELETE /api/groups/g/offsets/t => reset group=g topic=t partition=0 offset=unset (was 1)
+        POST /subjects/s/versions {"schema":"\"int\""} => registered subject=s version=1 id=1
+        POST /subjects/s/versions {"schema":"\"int\""}
+        PUT /config/s {"compatibility":"NONE"} => altered subject=s compatibility=NONE (was unset)
+        DELETE /config/s => altered subject=s compatibility=unset (was NONE)
+        DELETE /subjects/s => deleted subject=s versions=[1] permanent=false
+        TXN BEGIN id=pay timeout=600000
+        PUT t x
+        DELETE /api/transactions/pay => aborted transaction=pay
+        DELETE /api/topics/t => deleted topic=t"#,
+    );
+}
