@@ -1,5 +1,4 @@
 # One broker with its volume. Set the image, then: kubectl apply -f kubernetes.yml
-# The schema is validated and the pod runs under podman, but this file has not been tried in a cluster.
 apiVersion: v1
 kind: Service
 metadata:
@@ -55,8 +54,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            - name: MINI_BROKER_ADVERTISE
-              value: mini-broker.$(POD_NAMESPACE).svc:9092
+            - name: KAFKA_ADVERTISED_HOST_NAME
+              value: mini-broker.$(POD_NAMESPACE).svc
             - name: MINI_BROKER_HTTP_HOST
               value: mini-broker,mini-broker.$(POD_NAMESPACE),mini-broker.$(POD_NAMESPACE).svc.cluster.local
             # The volume itself belongs to root, so `secure` could not close it to other users.

@@ -105,7 +105,8 @@ def kubernetes() -> None:
         kubernetes_validate.validate(resource, "1.34", strict=True)
     shell = ("exec", "mini-broker-0-broker", "sh", "-ec")
     with tempfile.NamedTemporaryFile("w") as file:
-        yaml.safe_dump(pod_of(stateful_set), file)
+        pod = pod_of(stateful_set)
+        yaml.safe_dump(pod, file)
         # The second round has a new pod and the first one's volume.
         for count in (1, 2):
             podman("kube", "play", file.name)
@@ -113,6 +114,33 @@ def kubernetes() -> None:
             assert podman(*shell, "mini-broker consume orders").split() == ["first"] * count
             assert podman(*shell, "kafka-broker-api-versions --bootstrap-server mini-broker:9092").startswith("mini-broker.default.svc:9092")
             podman("kube", "down", file.name)
+    outside_clients(pod)
+
+
+def outside_clients(pod: dict) -> None:
+    """Follows the guide. A host port stands in for the NodePort, and localhost for the node."""
+    import kubernetes_validate
+    import yaml
+
+    guide = (DOCS / "guides/kubernetes.md").read_text().replace("$(POD_NAMESPACE)", "default").replace("node.example.com", "localhost")
+    variables, service = (yaml.safe_load(block) for block in guide.split("\n\n") if block.startswith("    ") and "30094" in block)
+    kubernetes_validate.validate(service, "1.34", strict=True)
+    (container,) = pod["spec"]["containers"]
+    container["env"] = [item for item in container["env"] if item["name"] != "KAFKA_ADVERTISED_HOST_NAME"] + variables
+    container["ports"] += [{"containerPort": port["port"], "hostPort": port["nodePort"]} for port in service["spec"]["ports"]]
+    with tempfile.TemporaryDirectory() as directory:
+        file, settings = pathlib.Path(directory, "pod.yml"), pathlib.Path(directory, "admin/client.conf")
+        file.write_text(yaml.safe_dump(pod))
+        podman("kube", "play", file)
+        secure = "mini-broker secure --data-dir /data/broker --out /tmp/admin --host mini-broker.default.svc --host localhost"
+        podman("exec", "mini-broker-0-broker", "sh", "-ec", f"cub kafka-ready -b mini-broker:9092 1 120; {secure}")
+        subprocess.run("podman exec mini-broker-0-broker tar -C /tmp -cf - admin | tar -xf -", shell=True, check=True, cwd=directory, timeout=300)
+        assert settings.stat().st_mode & 0o777 == 0o600
+        login = dict(line.split("=", 1) for line in settings.read_text().splitlines() if line.startswith(("sasl.", "security.")))
+        producer = Producer({**login, "bootstrap.servers": "localhost:30094", "ssl.ca.location": f"{directory}/admin/ca.pem"})
+        assert [(it.host, it.port) for it in producer.list_topics(timeout=60).brokers.values()] == [("localhost", 30094)]
+        del producer
+        podman("kube", "down", file)
 
 
 def systemd() -> None:

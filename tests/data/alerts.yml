@@ -139,6 +139,8 @@ tests:
   - name: only a backup that stopped raises the alert
     interval: 5m
     input_series:
+      - series: up{job="mini-broker", instance="a"}
+        values: 1x330
       - series: mini_broker_last_backup_timestamp_seconds{job="mini-broker", instance="stopped"}
         values: 1x330
       - series: mini_broker_last_backup_timestamp_seconds{job="mini-broker", instance="nightly"}
@@ -155,6 +157,8 @@ tests:
   - name: a limit raises one alert, from 80% on
     interval: 1m
     input_series:
+      - series: up{job="mini-broker", instance="a"}
+        values: 1x10
       - series: mini_broker_limit_used{limit="connections"}
         values: 80x10
       - series: mini_broker_limit_max{limit="connections"}
@@ -170,4 +174,19 @@ tests:
         eval_time: 10m
         exp_samples:
           - labels: '{alertname="MiniBrokerNearLimit", limit="connections"}'
+            value: 1
+
+  - name: a target that vanishes raises an alert, but not during a rollout
+    interval: 1m
+    input_series:
+      - series: up{job="mini-broker", instance="a"}
+        values: 1 1 stale
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - labels: '{alertname="MiniBrokerAbsent"}'
             value: 1

@@ -333,3 +333,18 @@ fn no_variable_of_a_schema_registry_is_ignored_silently() {
     let of_kubernetes = "SCHEMA_REGISTRY_SERVICE_PORT=8081 SCHEMA_REGISTRY_PORT_8081_TCP_PROTO=tcp";
     assert!(!check(of_kubernetes, 0, &[]).contains("SCHEMA_REGISTRY"));
 }
+
+#[test]
+fn overridden_advertised_listeners_get_a_warning() {
+    let container = Container::with_file("");
+    let listeners = "KAFKA_ADVERTISED_LISTENERS=IN://pod:9092,OUT://node:30094";
+    let warning = "KAFKA_ADVERTISED_LISTENERS is ignored";
+    let both = format!("{listeners} MINI_BROKER_ADVERTISE=pod:9092");
+    container.check(&both, 0, &[warning, "(MINI_BROKER_ADVERTISE)"]);
+    let manifest = format!("{listeners} KAFKA_ADVERTISED_HOST_NAME=pod");
+    assert!(
+        !container
+            .check(&manifest, 0, &["node:30094"])
+            .contains(warning)
+    );
+}

@@ -11,6 +11,16 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Clients cannot read or write. See the broker's log for the reason of its end."
 
+      # A pod that cannot be scheduled has no target. With several brokers, repeat this rule with the labels of each.
+      - alert: MiniBrokerAbsent
+        expr: absent(up{job="mini-broker"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus finds no broker to scrape"
+          description: "On Kubernetes, `kubectl describe pod mini-broker-0` shows why the pod does not run. Otherwise check that the job is called mini-broker."
+
       - alert: MiniBrokerNotReady
         expr: mini_broker_ready == 0
         for: 1m

@@ -118,6 +118,15 @@ impl Plan {
         } else if self.rank(name) > Some(origin.rank) {
             return;
         }
+        if let Some((old, loser)) = self.flags.get(name)
+            && name == "advertise"
+            && loser.label.to_ascii_lowercase().contains("listeners")
+            && !values.starts_with(old)
+        {
+            self.warnings.push(format!(
+                "{loser} is ignored because another source ({origin}) sets the advertised addresses; remove one of them"
+            ));
+        }
         if name == "listen" {
             // They belong to the addresses that are replaced.
             self.protocols.declared.clear();
