@@ -27,28 +27,37 @@ use crate::storage::data_dir::{
 use crate::storage::journal::{self, Contents};
 use crate::storage::names::{APPEND_TIMES, segment_file};
 use crate::storage::recovery::copy::{finish_compaction, intact_indexes, updated_append_times};
+use crate::storage::recovery::prefix::IntactSegments;
 use crate::storage::{Error, FsyncPolicy, Log, LogConfig, LogContext, StartFrom};
 
-/// Returns what was checked, and the damage that remains.
+/// Returns what was checked, and the damage that remains. The `intact` segments are not read,
+/// unless there is damage elsewhere.
 pub(super) fn finish(
     root: &Path,
     ends: Option<&Ends>,
+    intact: Option<&IntactSegments>,
     console: Console,
 ) -> io::Result<(Totals, Vec<Finding>)> {
+    for log in intact.into_iter().flat_map(HashMap::keys) {
+        let model = log.metadata().map_err(at(log))?;
+        for index in ["index", "timeindex"].map(|suffix| log.with_extension(suffix)) {
+            set_owner_and_mode(&File::open(&index).map_err(at(&index))?, &model);
+        }
+    }
     let originals = make_writable(root)?;
     let may_have_crashed = ends.is_none() && !root.join(CLEAN_SHUTDOWN).exists();
     for name in list(root)?.keys() {
         if topic_of(root, name).is_some() {
             finish_compaction(&DiskFs, &root.join(name)).map_err(io::Error::other)?;
-            index_sealed_segments(&root.join(name))?;
-            index_last_segment(&root.join(name))?;
+            index_sealed_segments(&root.join(name), intact)?;
+            index_last_segment(&root.join(name), intact)?;
         }
     }
     if let Some(ends) = ends {
         rewind_checkpoints(root, ends)?;
     }
-    let check = Check::exclusive(root, console.warn);
-    let (mut totals, mut problems) = check.collect()?;
+    let check = || Check::exclusive(root, console.warn);
+    let (mut totals, mut problems) = check().skipping(intact).collect()?;
     if !problems.iter().all(Problem::is_rebuildable) {
         let checkpoints = Rc::new(Checkpoints::load(DiskFs, root));
         checkpoints
@@ -59,7 +68,7 @@ pub(super) fn finish(
         if recovers {
             damage = recover(root, checkpoints, &damage, console).map_err(io::Error::other)?;
         }
-        (totals, problems) = check.collect()?;
+        (totals, problems) = check().collect()?;
         // Startup continues after some losses, so that the files no longer show them.
         if problems.iter().all(Problem::is_rebuildable) {
             problems.extend(damage.into_iter().filter(|found| !found.is_rebuildable()));
@@ -74,13 +83,15 @@ pub(super) fn finish(
 }
 
 /// Builds the indexes that sealed segments lack. A store has none.
-fn index_sealed_segments(dir: &Path) -> io::Result<()> {
+fn index_sealed_segments(dir: &Path, intact: Option<&IntactSegments>) -> io::Result<()> {
     let bases = bases(&DiskFs, dir).map_err(at(dir))?;
     let mut checksums = Vec::new();
     for (&base, &upper) in bases.iter().zip(bases.iter().skip(1)) {
         let [log, offsets, times] =
             ["log", "index", "timeindex"].map(|suffix| segment_file(dir, base, suffix));
-        if !offsets.exists() || !times.exists() {
+        if let Some(segment) = intact.and_then(|intact| intact.get(&log)) {
+            checksums.push((base, segment.time_index_checksum()));
+        } else if !offsets.exists() || !times.exists() {
             index_segment(&log, base..upper)?;
             checksums.push((base, crc32c::crc32c(&fs::read(&times).map_err(at(&times))?)));
         }
@@ -94,8 +105,10 @@ fn index_sealed_segments(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn index_last_segment(dir: &Path) -> io::Result<()> {
-    if let Some((base, path)) = last_segment(dir)? {
+fn index_last_segment(dir: &Path, intact: Option<&IntactSegments>) -> io::Result<()> {
+    if let Some((base, path)) = last_segment(dir)?
+        && !intact.is_some_and(|intact| intact.contains_key(&path))
+    {
         index_segment(&path, base..i64::MAX)?;
     }
     Ok(())
@@ -207,7 +220,7 @@ fn recover(
         }
         let dir = root.join(partition_dir_name(topic, partition));
         if dir.is_dir() {
-            index_last_segment(&dir).map_err(Error::io("indexing", &dir))?;
+            index_last_segment(&dir, None).map_err(Error::io("indexing", &dir))?;
         }
     }
     Ok(damage)

@@ -127,7 +127,7 @@ impl Backup<'_> {
         // The original may be a copy itself.
         let differences = contents::differences(self.dir, self.console.warn)?;
         let ends = directory::copy(self.dir, path, previous, reserve, self.console)?;
-        let totals = partial.finish(ends.as_ref(), &differences)?;
+        let totals = partial.finish(ends.as_ref(), &differences, None)?;
         if totals.damaged > 0 && !self.allow_damage {
             return Err(io::Error::other(format!(
                 "the copy is damaged: run `mini-broker repair` on {}, with --from if you have an earlier backup, or add --allow-damage to back up what is left",

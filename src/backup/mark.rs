@@ -19,6 +19,9 @@ pub(super) struct Mark {
     pub(super) is_damaged: bool,
     /// `None` in a restored directory, and in the copies of 0.5.0.
     pub(super) files: Option<Vec<Listed>>,
+    /// The names that a restore moves into the data directory after this file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) moved: Vec<String>,
 }
 
 /// A file of a copy, by its relative path.

@@ -1,4 +1,5 @@
-//! A copy in the making. It is removed after an error or a signal, and after a kill by the next run.
+//! A copy in the making. It is removed after an error or a signal, unless it is a standby's. After
+//! a kill, the next run removes or resumes it.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;
@@ -13,9 +14,11 @@ use super::mark::Mark;
 use super::{Console, contents};
 use crate::dump::directory::{Finding, Totals};
 use crate::dump::print::{self, Style};
+use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::restore::BACKUP_MARK;
+use crate::storage::data_dir::restore::{BACKUP_MARK, FOLLOWED, RESTORE_PARTIAL};
 use crate::storage::data_dir::{JOURNAL, security};
+use crate::storage::recovery::prefix::IntactSegments;
 
 pub(super) const EXTENSION: &str = "partial";
 
@@ -27,6 +30,8 @@ pub(super) struct Partial {
     /// Held while the copy is published or removed.
     finishing: Arc<Mutex<()>>,
     console: Console,
+    /// Whether it stays after an error.
+    is_kept: bool,
     _lock: File,
 }
 
@@ -40,10 +45,27 @@ impl Partial {
             .mode(0o700)
             .create(path)
             .map_err(at(path))?;
+        let partial = Self::open(path, console)?;
+        fs::write(path.join(BACKUP_MARK), mark.text()?).map_err(at(path))?;
+        Ok(partial)
+    }
+
+    /// Keeps the files of an earlier run, if there are any.
+    pub(super) fn resume(path: &Path, console: Console) -> io::Result<Self> {
+        if !path.is_symlink() && is_untouched(path) {
+            return Self::open(path, console);
+        }
+        let partial = Self::create(path, &Mark::default(), console)?;
+        DiskFs.sync_dir(path).map_err(at(path))?;
+        Ok(partial)
+    }
+
+    fn open(path: &Path, console: Console) -> io::Result<Self> {
         let partial = Self {
             path: path.to_owned(),
             finishing: Arc::default(),
             console,
+            is_kept: false,
             _lock: lock(path)?,
         };
         let (path, finishing) = (path.to_owned(), Arc::clone(&partial.finishing));
@@ -52,8 +74,12 @@ impl Partial {
             std::mem::forget(finishing.lock());
             discard(&path, console);
         }))?;
-        fs::write(partial.path.join(BACKUP_MARK), mark.text()?).map_err(at(&partial.path))?;
         Ok(partial)
+    }
+
+    /// Leaves the files for the next run, if there are any besides the mark.
+    pub(super) fn keep(&mut self) {
+        self.is_kept = list(&self.path).is_ok_and(|names| names.len() > 1);
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -61,9 +87,14 @@ impl Partial {
     }
 
     /// Finishes the stored files and prints their damage, including the `known` damage of their source.
-    pub(super) fn finish(&self, ends: Option<&Ends>, known: &[Finding]) -> io::Result<Totals> {
+    pub(super) fn finish(
+        &self,
+        ends: Option<&Ends>,
+        known: &[Finding],
+        intact: Option<&IntactSegments>,
+    ) -> io::Result<Totals> {
         let known = contents::without_rebuildable(&self.path, known, self.console.warn)?;
-        let (mut totals, findings) = finish(&self.path, ends, self.console)?;
+        let (mut totals, findings) = finish(&self.path, ends, intact, self.console)?;
         totals.damaged += known.len() as u64;
         let style = Style {
             json: false,
@@ -120,7 +151,9 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         let _guard = self.finishing.lock();
-        discard(&self.path, self.console);
+        if !self.is_kept {
+            discard(&self.path, self.console);
+        }
     }
 }
 
@@ -130,6 +163,9 @@ pub(super) fn is_secured(root: &Path) -> bool {
 }
 
 fn discard(path: &Path, console: Console) {
+    if path.ends_with(RESTORE_PARTIAL) && path.join(FOLLOWED).exists() {
+        return;
+    }
     if !(0..REMOVAL_ATTEMPTS).any(|_| !path.exists() || remove(path).is_ok()) {
         (console.warn)(&format!(
             "{} is incomplete, and could not be removed",

@@ -2,8 +2,10 @@
 //!
 //! The data directory may be a mount point, so the copy is made inside it and then moved up. No broker starts while [`RESTORE_PARTIAL`] exists.
 
-use std::fs::{self, Metadata, Permissions};
-use std::io;
+use std::collections::HashSet;
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 
@@ -17,9 +19,12 @@ use crate::dump::directory::{Finding, Totals};
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::TOPICS;
-use crate::storage::data_dir::restore::RESTORE_PARTIAL;
+use crate::storage::data_dir::restore::{
+    BACKUP_MARK, FOLLOWED, IS_STANDBY, RESTORE_PARTIAL, is_standby,
+};
 use crate::storage::data_dir::security::SCRIPT_USERS;
 use crate::storage::data_dir::settings::StoredSettings;
+use crate::storage::recovery::prefix::IntactSegments;
 use crate::text::printable;
 
 const ADVICE: &str = "
@@ -38,6 +43,7 @@ without them, retention deletes records after 7 days, except in topics with a re
 pub(crate) struct Staged {
     pub(crate) time: Option<String>,
     pub(crate) ends: Option<Ends>,
+    pub(crate) intact: IntactSegments,
 }
 
 /// Stores the files of a cut in the given directory.
@@ -66,17 +72,57 @@ impl Restore<'_> {
             Ok(Staged {
                 time: Mark::read(copy).and_then(|mark| mark.time),
                 ends: directory::copy(copy, staged, None, Reserve(0), self.console)?,
+                intact: IntactSegments::new(),
             })
         })
     }
 
-    fn restore(&self, copy: Option<&Path>, download: Download<'_>) -> io::Result<u64> {
+    /// Returns the lock on the data directory, and the place for a standby's files.
+    pub(super) fn open_standby(&self) -> io::Result<(File, Partial)> {
+        self.create_dir()?;
+        self.open(None)
+    }
+
+    /// Describes the data directory if it was there before.
+    fn create_dir(&self) -> io::Result<Option<Metadata>> {
         let dir = self.dir;
         let existing = if_found(dir.metadata()).map_err(at(dir))?;
         if existing.as_ref().is_some_and(|found| !found.is_dir()) {
             return Err(refusal(dir, "is not a directory; choose another name"));
         }
         fs::create_dir_all(dir).map_err(at(dir))?;
+        if existing.is_none() {
+            // A later run finds it there, and keeps its mode. Some file systems have no modes.
+            let _ = fs::set_permissions(dir, Permissions::from_mode(0o700));
+            DiskFs.sync_dir(&dir.join("..")).map_err(at(dir))?;
+        }
+        Ok(existing)
+    }
+
+    /// A download resumes, but a plain `copy` is made anew.
+    fn open(&self, copy: Option<&Path>) -> io::Result<(File, Partial)> {
+        let dir = self.dir;
+        let lock = partial::lock(dir)?;
+        if self.is_at_startup || copy.is_some() {
+            refuse_standby(dir)?;
+        }
+        if !is_empty(dir)? {
+            return Err(refusal(
+                dir,
+                "is not empty; move its files away, or choose a new directory or volume",
+            ));
+        }
+        let path = dir.join(RESTORE_PARTIAL);
+        move_back(dir, &path).map_err(at(dir))?;
+        let partial = match copy {
+            Some(_) => Partial::create(&path, &Mark::default(), self.console)?,
+            None => Partial::resume(&path, self.console)?,
+        };
+        Ok((lock, partial))
+    }
+
+    fn restore(&self, copy: Option<&Path>, download: Download<'_>) -> io::Result<u64> {
+        let (dir, existing) = (self.dir, self.create_dir()?);
         let result = self.fill(existing.as_ref(), copy, download);
         if result.is_err() && existing.is_none() {
             // Removes it only if it is empty.
@@ -93,33 +139,39 @@ impl Restore<'_> {
         download: Download<'_>,
     ) -> io::Result<u64> {
         let dir = self.dir;
-        let lock = partial::lock(dir)?;
-        if !is_empty(dir)? {
-            return Err(refusal(
-                dir,
-                "is not empty; move its files away, or choose a new directory or volume",
-            ));
-        }
-        let mut mark = Mark::default();
-        let partial = Partial::create(&dir.join(RESTORE_PARTIAL), &mark, self.console)?;
-        let staged = download(partial.path())?;
+        let (lock, mut partial) = self.open(copy)?;
+        let was_standby = is_standby(&DiskFs, dir);
+        let staged = download(partial.path()).inspect_err(|error| {
+            // Only damage would make another attempt fail in the same way.
+            if copy.is_none() && error.kind() != ErrorKind::InvalidData {
+                partial.keep();
+            }
+        })?;
         let differences: Vec<Finding> = match copy {
             Some(copy) => contents::differences(copy, self.console.warn)?,
             None => Vec::new(),
         };
-        let totals = partial.finish(staged.ends.as_ref(), &differences)?;
+        let totals = partial.finish(staged.ends.as_ref(), &differences, Some(&staged.intact))?;
         if totals.damaged > 0 && !self.allow_damage {
             return Err(io::Error::other(
                 "the copy is damaged or incomplete: fetch it again, choose another, or add --allow-damage to restore what is left",
             ));
         }
-        mark.time = staged.time;
+        let names = list(partial.path())?.into_keys();
+        let mark = Mark {
+            time: staged.time,
+            moved: names.filter_map(|name| name.into_string().ok()).collect(),
+            ..Mark::default()
+        };
         partial.seal(&mark, copy)?;
         partial
             .publish(|staged| {
                 make_usable(staged, existing.filter(|dir| dir.uid() != 0))?;
                 if existing.is_none() {
                     set_attributes(&lock, &staged.metadata()?)?;
+                }
+                if was_standby {
+                    fs::remove_file(staged.join(FOLLOWED))?;
                 }
                 // Some of the files must not pass for a data directory.
                 move_up(staged, dir)
@@ -131,9 +183,6 @@ impl Restore<'_> {
         if partial::is_secured(dir) && owner(dir) == owner(&dir.join(TOPICS)) {
             // Sealing has warned if the file system has no modes.
             let _ = close_to_others(dir);
-        }
-        if existing.is_none() {
-            DiskFs.sync_dir(&dir.join("..")).map_err(at(dir))?;
         }
         self.report(&totals, mark.time);
         Ok(totals.damaged)
@@ -178,10 +227,20 @@ impl Restore<'_> {
 
 /// Whether a restore may fill this directory, which need not exist.
 pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
-    let names = if_found(list(dir))?.unwrap_or_default();
+    let mut names = if_found(list(dir))?.unwrap_or_default();
+    let moved = half_moved(dir);
+    names.retain(|name, _| !moved.contains(name));
     Ok(names
         .keys()
         .all(|name| name == "lost+found" || name == RESTORE_PARTIAL || name == SCRIPT_USERS))
+}
+
+/// Only a `restore` from its store ends a standby, so that a reboot never takes over.
+pub(super) fn refuse_standby(dir: &Path) -> io::Result<()> {
+    if is_standby(&DiskFs, dir) {
+        return Err(refusal(dir, IS_STANDBY));
+    }
+    Ok(())
 }
 
 fn check_copy(copy: &Path) -> io::Result<()> {
@@ -222,7 +281,34 @@ pub(crate) fn check_not_series(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// The names that an interrupted [`move_up`] may have left in the data directory.
+fn half_moved(dir: &Path) -> HashSet<OsString> {
+    let is_interrupted = dir.join(RESTORE_PARTIAL).exists() && partial::is_untouched(dir);
+    let mark = Mark::read(dir)
+        .filter(|_| is_interrupted)
+        .unwrap_or_default();
+    mark.moved.into_iter().map(OsString::from).collect()
+}
+
+/// Undoes an interrupted [`move_up`].
+fn move_back(dir: &Path, staged: &Path) -> io::Result<()> {
+    let moved = half_moved(dir);
+    if moved.is_empty() {
+        return Ok(());
+    }
+    for name in list(dir)?.keys() {
+        if moved.contains(name) && name != BACKUP_MARK {
+            fs::rename(dir.join(name), staged.join(name))?;
+        }
+    }
+    DiskFs.sync_dir(dir)?;
+    fs::rename(dir.join(BACKUP_MARK), staged.join(BACKUP_MARK))
+}
+
+/// The mark goes first, because it lists the other names.
 fn move_up(staged: &Path, dir: &Path) -> io::Result<()> {
+    fs::rename(staged.join(BACKUP_MARK), dir.join(BACKUP_MARK))?;
+    DiskFs.sync_dir(dir)?;
     for name in list(staged)?.keys() {
         fs::rename(staged.join(name), dir.join(name))?;
     }

@@ -19,6 +19,7 @@ use crate::storage::data_dir::{
 };
 use crate::storage::journal::{Contents, DAMAGED};
 use crate::storage::recovery::copy::{Checked, check_records};
+use crate::storage::recovery::prefix::IntactSegments;
 use crate::text::printable;
 
 /// Waits for a running broker to finish a write.
@@ -31,6 +32,7 @@ pub(crate) struct Check<'a> {
     pause: fn(),
     warn: fn(&str),
     filter: Filter<'a>,
+    intact: Option<&'a IntactSegments>,
 }
 
 impl<'a> Check<'a> {
@@ -41,6 +43,7 @@ impl<'a> Check<'a> {
             pause: || {},
             warn,
             filter: &|_, _| true,
+            intact: None,
         }
     }
 
@@ -57,12 +60,18 @@ impl<'a> Check<'a> {
         Self { filter, ..self }
     }
 
+    /// Does not read the records of these segments again.
+    pub(super) fn skipping(self, intact: Option<&'a IntactSegments>) -> Self {
+        Self { intact, ..self }
+    }
+
     pub(crate) fn run(&self, sink: Sink<'_>) -> Result<Totals, Error> {
         let Self {
             root,
             pause,
             warn,
             filter,
+            intact,
         } = *self;
         let mut warnings = 0;
         let mut report = |problem: Problem| {
@@ -73,8 +82,15 @@ impl<'a> Check<'a> {
             warn(&warning(&problem.finding));
             Ok(())
         };
-        let mut totals =
-            directory::find_problems(&DiskFs, root, &config_faults, &pause, filter, &mut report)?;
+        let mut totals = directory::find_problems(
+            &DiskFs,
+            root,
+            &config_faults,
+            &pause,
+            filter,
+            intact,
+            &mut report,
+        )?;
         totals.damaged -= warnings;
         for problem in settings_and_journal(root, warn) {
             totals.damaged += 1;

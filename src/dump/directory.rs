@@ -19,6 +19,7 @@ use crate::storage::data_dir::{
     partition_dir_name, read_checkpoint, read_text, security,
 };
 use crate::storage::names::{FileKind, file_kind};
+use crate::storage::recovery::prefix::IntactSegments;
 
 use super::Error;
 use super::rows::RowFault;
@@ -99,6 +100,8 @@ struct Check<'c, F: Fs> {
     epochs: LeaderEpochs,
     cluster_id: String,
     topics: HashMap<String, Found>,
+    /// The segments whose records were checked earlier.
+    intact: Option<&'c IntactSegments>,
 }
 
 /// Checks everything in the data directory `root`, and tells `sink` what is damaged. `pause` waits a moment, for a broker to finish what it
@@ -114,7 +117,15 @@ pub fn check<F: Fs>(
     sink: &mut dyn FnMut(&Finding) -> Result<(), Error>,
 ) -> Result<Totals, Error> {
     let mut sink = |problem: Problem| sink(&problem.finding);
-    find_problems(fs, root, config_faults, pause, &|_, _| true, &mut sink)
+    find_problems(
+        fs,
+        root,
+        config_faults,
+        pause,
+        &|_, _| true,
+        None,
+        &mut sink,
+    )
 }
 
 /// As [`check`], with the remedy of each finding.
@@ -124,9 +135,11 @@ pub(crate) fn find_problems<F: Fs>(
     config_faults: ConfigFaults<'_>,
     pause: &dyn Fn(),
     filter: Filter<'_>,
+    intact: Option<&IntactSegments>,
     sink: Sink<'_>,
 ) -> Result<Totals, Error> {
     let mut check = Check::files(fs, root, config_faults, pause, sink)?;
+    check.intact = intact;
     check.partitions(filter)?;
     Ok(check.totals)
 }
@@ -177,6 +190,7 @@ impl<'c, F: Fs> Check<'c, F> {
             epochs: LeaderEpochs::default(),
             cluster_id: String::new(),
             topics: HashMap::new(),
+            intact: None,
         };
         check.properties()?;
         check.security()?;

@@ -7,6 +7,7 @@
     reason = "each test file uses a part of it"
 )]
 
+pub mod follower;
 mod long;
 
 use std::fs::File;

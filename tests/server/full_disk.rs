@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::harness::follower::Follower;
 use crate::harness::{BINARY, Client, Server, pause};
 
 /// How long space may take to come back.
@@ -90,6 +91,29 @@ fn refused_appends_do_not_fill_the_log() {
     let log = server.log();
     assert_eq!(log.matches("appends fail").count(), 1, "{log}");
     assert_eq!(server.stop().code(), Some(0));
+}
+
+#[test]
+fn a_standby_on_a_full_disk_says_so_and_catches_up_when_there_is_room() {
+    let Some(disk) = SmallDisk::mount(2) else {
+        return;
+    };
+    let place = tempfile::tempdir().unwrap();
+    let (data, store) = (place.path().join("data"), place.path().join("store"));
+    let back_up = |line: &str| {
+        let server = Server::start(&data, &["--backup", store.to_str().unwrap()]);
+        assert!(server.client().ask(line).starts_with("OK"));
+        assert!(server.stop().success());
+    };
+    back_up("PUT early first");
+    let follower = Follower::start(&store, &disk.data());
+    follower.wait_for_output("up to date");
+    let filler = disk.at.path().join("filler");
+    assert!(std::fs::write(&filler, vec![1; 2 << 20]).is_err());
+    back_up("PUT late second");
+    follower.wait_for_output("space");
+    std::fs::remove_file(filler).unwrap();
+    follower.wait_for_record("late", "second");
 }
 
 #[test]

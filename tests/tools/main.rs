@@ -30,6 +30,7 @@ mod schemas;
 mod service;
 mod setup;
 mod shell;
+mod standby;
 mod upkeep;
 
 use std::process::{Command, Stdio};

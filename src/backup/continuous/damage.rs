@@ -22,10 +22,10 @@ pub(super) fn is_intact(header: &Header) -> bool {
     damage.is_none_or(|text| text.ends_with(IS_OFFLINE))
 }
 
-/// Returns whether the point has a [`loss`], and fails unless the restore accepts that.
-pub(super) fn accept_loss(header: &Header, target: &Restore<'_>) -> io::Result<bool> {
+/// Fails if the point has a [`loss`], unless the restore accepts that.
+pub(super) fn accept_loss(header: &Header, target: &Restore<'_>) -> io::Result<()> {
     let Some(loss) = loss(header) else {
-        return Ok(false);
+        return Ok(());
     };
     let text = format!("the point was stored with damage: {}", loss.escape_debug());
     if !target.allow_damage {
@@ -33,5 +33,5 @@ pub(super) fn accept_loss(header: &Header, target: &Restore<'_>) -> io::Result<b
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     (target.console.warn)(&text);
-    Ok(true)
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Restores a point. If that is unusable, it names another one, but never chooses it by itself.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::HashSet;
 use std::io;
 use std::path::Path;
@@ -9,11 +9,11 @@ use super::advice::{Advisor, is_repairable};
 use super::blocks::{Sha256, is_unusable};
 use super::catalog::{Catalog, DatedCopy};
 use super::damage;
-use super::fallback;
 use super::identity::State;
 use super::point::Header;
 use super::replay::{self, Hole};
 use super::snapshot::{Limit, Selection, Snapshot};
+use super::stage::Stage;
 use crate::backup::format_time;
 use crate::backup::objects::ObjectStore;
 use crate::backup::restore::{Restore, Staged};
@@ -27,38 +27,70 @@ pub(crate) fn restore(
 ) -> io::Result<u64> {
     // The catalog has been read, so a failure is no longer a mistake in the setup.
     store.wait_during_outages(target.console.warn);
-    let download = Download {
-        store,
-        catalog,
-        copy: selection.find(catalog)?,
-        at_ms: selection.at_ms.unwrap_or(i64::MAX),
-        is_chosen: selection.at_ms.is_some() || selection.copy.is_some(),
-        bad_blocks: RefCell::default(),
-        has_loss: Cell::new(false),
-    };
-    let damaged = target.run(&mut |dir| download.write_to(dir, target))?;
-    let damaged = damaged.max(download.has_loss.get().into());
-    Ok(damaged.max(download.bad_blocks.into_inner().len() as u64))
+    let first = Download::new(store, catalog, selection, target)?;
+    let mut losses = 0;
+    let damaged = target.run(&mut |dir| {
+        let mut stage = Stage::open(store, dir, target.console.warn)?;
+        let (mut snapshot, mut holes) = first.update(&mut stage, None)?;
+        // The broker may have stored more points during the download.
+        let newer = (!first.is_chosen)
+            .then(|| Catalog::read(store))
+            .transpose()?;
+        let last = Download::new(store, newer.as_ref().unwrap_or(catalog), selection, target)?;
+        if (&last.copy.name, last.copy.last()) != (&first.copy.name, first.copy.last()) {
+            (snapshot, holes) = last.update(&mut stage, Some(snapshot))?;
+        }
+        last.with_advice(last.accept_losses(&holes, dir))?;
+        let has_loss = damage::loss(&snapshot.header).is_some();
+        losses = (last.bad_blocks.borrow().len() as u64).max(has_loss.into());
+        let intact = stage.close(&snapshot.manifest)?;
+        replay::finish_files(dir, &snapshot.manifest)?;
+        last.note(dir, &snapshot.header)?;
+        Ok(Staged {
+            time: Some(format_time(snapshot.header.time_ms)),
+            ends: snapshot.manifest.ends(),
+            intact,
+        })
+    })?;
+    Ok(damaged.max(losses))
 }
 
 struct Download<'a> {
     store: &'a dyn ObjectStore,
     catalog: &'a Catalog,
     copy: &'a DatedCopy,
+    target: &'a Restore<'a>,
     at_ms: i64,
     /// Whether the user chose the point, and so gives up all later ones.
     is_chosen: bool,
     bad_blocks: RefCell<HashSet<Sha256>>,
-    has_loss: Cell<bool>,
 }
 
-impl Download<'_> {
-    fn write_to(&self, dir: &Path, target: &Restore<'_>) -> io::Result<Staged> {
-        match self.replay(dir, target) {
-            Err(error) if is_unusable(&error) => Err(io::Error::other(format!(
-                "{error}; {}",
-                self.alternative(target)?
-            ))),
+impl<'a> Download<'a> {
+    fn new(
+        store: &'a dyn ObjectStore,
+        catalog: &'a Catalog,
+        selection: Selection<'_>,
+        target: &'a Restore<'a>,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            store,
+            catalog,
+            copy: selection.find(catalog)?,
+            target,
+            at_ms: selection.at_ms.unwrap_or(i64::MAX),
+            is_chosen: selection.at_ms.is_some() || selection.copy.is_some(),
+            bad_blocks: RefCell::default(),
+        })
+    }
+
+    /// Adds an alternative to an error about an unusable object.
+    fn with_advice<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        match result {
+            Err(error) if is_unusable(&error) => Err(io::Error::new(
+                error.kind(),
+                format!("{error}; {}", self.alternative()?),
+            )),
             result => result,
         }
     }
@@ -82,38 +114,30 @@ impl Download<'_> {
         noted.map(drop)
     }
 
-    fn replay(&self, dir: &Path, target: &Restore<'_>) -> io::Result<Staged> {
+    /// Writes the files of the selected point, and returns it with the ranges that are lost.
+    fn update(
+        &self,
+        stage: &mut Stage<'_>,
+        earlier: Option<Snapshot<'a>>,
+    ) -> io::Result<(Snapshot<'a>, Vec<Hole>)> {
         let limit = Limit {
             number: self.catalog.last_known(self.copy),
             time_ms: self.at_ms,
         };
-        let mut snapshot = Snapshot::begin(self.store, self.copy, &limit.starts(self.copy))?;
-        for error in &snapshot.skipped {
-            (target.console.warn)(&format!(
+        let mut snapshot =
+            self.with_advice(Snapshot::seek(self.store, self.copy, limit, earlier))?;
+        for error in snapshot.skipped.drain(..) {
+            (self.target.console.warn)(&format!(
                 "{error}, so the restore begins at an earlier point"
             ));
         }
-        snapshot.advance(self.copy, limit, &mut |_, _| Ok(()))?;
-        self.has_loss
-            .set(damage::accept_loss(&snapshot.header, target)?);
-        snapshot.expand()?;
-        let holes = replay::write_files(self.store, dir, &snapshot.manifest)?;
-        let first_reason = holes.first().map(|hole| hole.reason.clone());
-        let holes = fallback::fill(self.store, self.copy, limit, dir, holes)?;
-        if let Some(reason) = first_reason.filter(|_| holes.is_empty()) {
-            (target.console.warn)(&format!("{reason}, but earlier objects had its content"));
-        }
-        self.accept_losses(&holes, dir, target)?;
-        replay::finish_files(dir, &snapshot.manifest)?;
-        self.note(dir, &snapshot.header)?;
-        Ok(Staged {
-            time: Some(format_time(snapshot.header.time_ms)),
-            ends: snapshot.manifest.ends(),
-        })
+        self.with_advice(damage::accept_loss(&snapshot.header, self.target))?;
+        let holes = self.with_advice(stage.update(self.copy, &snapshot))?;
+        Ok((snapshot, holes))
     }
 
     /// All copies share their old blocks, so one lost block must not make all other records unreachable.
-    fn accept_losses(&self, holes: &[Hole], dir: &Path, target: &Restore<'_>) -> io::Result<()> {
+    fn accept_losses(&self, holes: &[Hole], dir: &Path) -> io::Result<()> {
         let blocks = holes.iter().filter_map(|hole| hole.extent.source.block());
         self.bad_blocks
             .replace(blocks.map(|block| block.hash).collect());
@@ -127,22 +151,22 @@ impl Download<'_> {
         }
         for hole in holes {
             let (reason, file) = (&hole.reason, hole.path.escape_debug());
-            if !target.allow_damage {
+            if !self.target.allow_damage {
                 return refuse(format!(
                     "{reason}; --allow-damage restores the other records"
                 ));
             }
-            (target.console.warn)(&format!("{reason}, so a part of {file} is lost"));
+            (self.target.console.warn)(&format!("{reason}, so a part of {file} is lost"));
             hole.fill_as_damaged(dir)?;
         }
         Ok(())
     }
 
     /// Names the newest point that restores, preferably one before the selected point.
-    fn alternative(&self, target: &Restore<'_>) -> io::Result<String> {
+    fn alternative(&self) -> io::Result<String> {
         const NONE: &str = "no other state is usable either. Recover the object from a replica or an earlier version of the store, or back up the original directory to a new place";
         let mut advisor = Advisor::new(self.store, self.catalog, &self.bad_blocks.borrow())?;
-        let mut advice = advisor.earlier(self.copy, self.at_ms, target.allow_damage)?;
+        let mut advice = advisor.earlier(self.copy, self.at_ms, self.target.allow_damage)?;
         if advice.is_none() && self.is_chosen {
             advice = advisor.later(self.copy)?;
         }

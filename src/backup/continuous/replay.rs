@@ -9,14 +9,14 @@ use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::blocks::{BLOCK_BYTES, damaged, is_unusable, to_usize};
+use super::comparison::Difference;
 use super::entry::Entry;
-use super::extent::{Extent, Source, positioned};
+use super::extent::{Extent, Source};
 use super::manifest::Manifest;
 use super::parallel::{self, DOWNLOADS, lock};
 use super::progress;
 use crate::backup::files::at;
 use crate::backup::objects::ObjectStore;
-use crate::backup::space::Reserve;
 use crate::ordered::SharedSort;
 
 /// Each holds a block and its compressed form.
@@ -42,32 +42,40 @@ impl Hole {
     }
 }
 
-/// Returns the holes, by path. The manifest must be expanded: a list that remains counts as lost.
-pub(super) fn write_files(
+pub(super) fn create_or_truncate(path: &Path, entry: &Entry) -> io::Result<()> {
+    if entry.is_directory {
+        return fs::create_dir_all(path).map_err(at(path));
+    }
+    let file = open(path).map_err(at(path))?;
+    if file.metadata()?.len() > entry.length {
+        file.set_len(entry.length).map_err(at(path))?;
+    }
+    Ok(())
+}
+
+/// Returns the holes, by path. A list among the missing extents counts as lost.
+pub(super) fn write_missing(
     store: &dyn ObjectStore,
     dir: &Path,
-    manifest: &Manifest,
+    files: &[(&str, Difference)],
 ) -> io::Result<Vec<Hole>> {
-    Reserve(0).check_fit(manifest.bytes(), dir)?;
-    let bar = progress::bytes("downloading", manifest.bytes());
+    let missing = files.iter().flat_map(|(_, difference)| &difference.missing);
+    let bar = progress::bytes("downloading", missing.map(|(_, extent)| extent.bytes).sum());
     let write_part = |name: &str, position: u64, extent: &Extent, content: &[u8]| {
         bar.inc(extent.bytes);
         write(&dir.join(name), extent.part_of(content)?, position)
     };
     let (mut sources, mut uses) = (Vec::new(), HashMap::<_, Vec<_>>::new());
-    for (name, entry) in &manifest.entries {
-        if entry.is_directory {
-            fs::create_dir_all(dir.join(name)).map_err(at(&dir.join(name)))?;
-        }
-        for (position, extent) in positioned(&entry.extents) {
+    for (name, difference) in files {
+        for (position, extent) in &difference.missing {
             match &extent.source {
-                Source::Inline(content) => write_part(name, position, extent, content)?,
+                Source::Inline(content) => write_part(name, *position, extent, content)?,
                 source => {
                     let uses = uses.entry(source).or_default();
                     if uses.is_empty() {
                         sources.push(source);
                     }
-                    uses.push((name.as_str(), position, extent));
+                    uses.push((*name, *position, extent));
                 }
             }
         }
@@ -106,7 +114,7 @@ pub(super) fn write_files(
     Ok(sorted)
 }
 
-/// Creates the empty files, and gives all their modes and times.
+/// Gives all files their modes and times.
 pub(super) fn finish_files(dir: &Path, manifest: &Manifest) -> io::Result<()> {
     for (name, entry) in manifest.entries.iter().rev() {
         let path = dir.join(name);

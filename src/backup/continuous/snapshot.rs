@@ -25,6 +25,11 @@ pub(crate) struct Selection<'a> {
 impl Selection<'_> {
     pub(super) fn find(self, catalog: &Catalog) -> io::Result<&DatedCopy> {
         const LIST: &str = "`mini-broker restore --list` shows";
+        if catalog.is_empty() {
+            return Err(io::Error::other(
+                "the backup is gone; check the mount, the endpoint and any lifecycle rule",
+            ));
+        }
         let copies = match (self.copy, catalog.fork()) {
             (Some(name), _) => std::slice::from_ref(catalog.find(name).ok_or_else(|| {
                 io::Error::other(format!("there is no copy {name:?}; {LIST} the names"))
@@ -90,6 +95,8 @@ pub(crate) struct Snapshot<'a> {
     pub(super) header: Header,
     pub(super) manifest: Manifest,
     link: Link,
+    /// The newest checkpoint that was tried as its start.
+    start: Option<Checkpoint>,
     /// Why newer checkpoints were unusable.
     pub(super) skipped: Vec<io::Error>,
 }
@@ -112,8 +119,24 @@ impl<'a> Snapshot<'a> {
     /// The point that a restore takes by default.
     pub(super) fn newest(store: &'a dyn ObjectStore, catalog: &Catalog) -> io::Result<Self> {
         let copy = Selection::default().find(catalog)?;
-        let limit = Limit::number(catalog.last_known(copy));
-        let mut snapshot = Self::begin(store, copy, &limit.starts(copy))?;
+        Self::seek(store, copy, Limit::number(catalog.last_known(copy)), None)
+    }
+
+    /// Reads the point at the limit. It continues from `earlier` unless there is a newer checkpoint,
+    /// whose merged extents need less memory.
+    pub(super) fn seek(
+        store: &'a dyn ObjectStore,
+        copy: &DatedCopy,
+        limit: Limit,
+        earlier: Option<Self>,
+    ) -> io::Result<Self> {
+        let starts = limit.starts(copy);
+        let earlier = earlier.filter(|earlier| {
+            earlier.header.copy == copy.name
+                && earlier.header.number <= limit.number
+                && starts.first() == Some(&earlier.start)
+        });
+        let mut snapshot = earlier.map_or_else(|| Self::begin(store, copy, &starts), Ok)?;
         snapshot.advance(copy, limit, &mut |_, _| Ok(()))?;
         Ok(snapshot)
     }
@@ -152,6 +175,7 @@ impl<'a> Snapshot<'a> {
                         header,
                         manifest,
                         link,
+                        start: starts.first().copied().flatten(),
                         skipped,
                     });
                 }
@@ -187,18 +211,24 @@ impl<'a> Snapshot<'a> {
                 if point.header.time_ms > limit.time_ms {
                     return Ok(());
                 }
-                if point.header.previous.as_ref() != Some(&self.link) {
-                    return Err(unusable(
-                        &copy.key(link.number),
-                        "does not follow the previous point",
-                    ));
-                }
-                self.manifest.apply(&point)?;
+                self.apply(copy, &point, link)?;
                 visit(&point, &self.manifest)?;
-                (self.header, self.link) = (point.header, link);
                 bar.inc(1);
             }
         }
+        Ok(())
+    }
+
+    /// Applies the next point.
+    pub(super) fn apply(&mut self, copy: &DatedCopy, point: &Point, link: Link) -> io::Result<()> {
+        if point.header.previous.as_ref() != Some(&self.link) {
+            return Err(unusable(
+                &copy.key(link.number),
+                "does not follow the previous point",
+            ));
+        }
+        self.manifest.apply(point)?;
+        (self.header, self.link) = (point.header.clone(), link);
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use super::snapshot::Selection;
 use crate::backup::Console;
 use crate::backup::files::list;
 use crate::backup::objects::{Location, ObjectStore};
-use crate::backup::restore::{Restore, is_empty};
+use crate::backup::restore::{Restore, is_empty, refuse_standby};
 use crate::storage::data_dir::{PROPERTIES, TOPICS};
 use crate::timeout::within;
 
@@ -35,6 +35,7 @@ pub(crate) fn prepare(
     store: Arc<dyn ObjectStore>,
     console: Console,
 ) -> io::Result<Prepared> {
+    refuse_standby(dir)?;
     if !is_empty(dir)? {
         return check_owner(dir, store, console);
     }

@@ -13,7 +13,9 @@ use crate::backup::space::Reserve;
 use crate::backup::{format_time, now_ms};
 use crate::cli::failure::{Failure, failed};
 use crate::cli::online::{Cell, Rows};
-use crate::cli::say;
+use crate::cli::{say, signals};
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::restore::is_standby;
 use crate::timestamp;
 
 /// Copy a backup into a new data directory, and verify it.
@@ -26,7 +28,7 @@ pub(in crate::cli) struct Args {
     #[arg(value_name = "COPY")]
     copy: PathBuf,
 
-    /// The data directory, which must be missing or empty
+    /// The data directory, which must be missing or empty, or hold a standby or an interrupted restore
     #[arg(value_name = "DIR", required_unless_present = "list")]
     dir: Option<PathBuf>,
 
@@ -41,6 +43,10 @@ pub(in crate::cli) struct Args {
     /// Restore from this copy of --list; needed if the history has forked
     #[arg(long = "copy", value_name = "NAME")]
     name: Option<String>,
+
+    /// Keep DIR ready as a standby, until you stop this command; to take over, run it again without --follow
+    #[arg(long, conflicts_with_all = ["at", "name", "allow_damage", "list"])]
+    follow: bool,
 
     /// Only print the copies in a bucket or a continuous backup, and the times that each covers
     #[arg(long, conflicts_with_all = ["dir", "at", "name", "allow_damage"])]
@@ -59,6 +65,7 @@ Examples:
   mini-broker restore /srv/monday data
   mini-broker restore s3://bucket/shop data                            the newest state
   mini-broker restore s3://bucket/shop data --at '2026-12-28 09:30'    an earlier one
+  mini-broker restore s3://bucket/shop data --follow                   a standby
   mini-broker restore s3://bucket/shop --list";
 
 pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -75,20 +82,25 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let store = location
                 .open(args.access.into(), Reserve(0))
                 .map_err(failed)?;
-            let catalog = read_catalog(&*store, &location)?;
             let Some(target) = target else {
+                let catalog = read_catalog(&*store, &location)?;
                 return list(&*store, &catalog, args.json).map(|()| ExitCode::SUCCESS);
             };
             if let Location::Path(path) = &location {
                 crate::backup::check_outside(target.dir, path).map_err(cannot_restore)?;
             }
+            continuous::check_location(target.dir, &location).map_err(cannot_restore)?;
+            if args.follow {
+                return follow(&*store, &location, target);
+            }
+            let catalog = read_catalog(&*store, &location)?;
             let selection = Selection {
                 copy: args.name.as_deref(),
                 at_ms: args.at,
             };
             continuous::restore(&*store, &catalog, selection, &target)
         }
-        (None, Some(target)) if args.at.is_none() && args.name.is_none() => {
+        (None, Some(target)) if args.at.is_none() && args.name.is_none() && !args.follow => {
             target.run_from(&args.copy).inspect(|_| {
                 // Without the note, a continuous backup only warns of a fork.
                 let _ = continuous::note_restore(target.dir);
@@ -96,7 +108,7 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
         (None, _) => {
             return Err(failed(format!(
-                "{} holds no continuous backup, which --list, --at and --copy need; restore a plain copy by its path",
+                "{} holds no continuous backup, which --follow, --list, --at and --copy need; restore a plain copy by its path",
                 args.copy.display()
             )));
         }
@@ -104,6 +116,23 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(u8::from(
         damaged.map_err(cannot_restore)? > 0,
     )))
+}
+
+fn follow(
+    store: &dyn ObjectStore,
+    location: &Location,
+    mut target: Restore<'_>,
+) -> Result<ExitCode, Failure> {
+    let cannot_follow = |error: io::Error| failed(format!("cannot follow: {error}"));
+    // At the first start, a failure is probably a mistake in the setup.
+    if !is_standby(&DiskFs, target.dir) {
+        read_catalog(store, location)?;
+    }
+    // A standby can end at any moment, and keeps its files.
+    signals::before_end(|| std::process::exit(0)).map_err(cannot_follow)?;
+    target.console.before_end = |_| Ok(());
+    let Err(error) = continuous::follow(store, location, &target);
+    Err(cannot_follow(error))
 }
 
 pub(super) fn read_catalog(

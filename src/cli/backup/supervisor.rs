@@ -28,7 +28,7 @@ const RESTART_DELAY_MAX: Duration = Duration::from_secs(10);
 const LOG: Console = Console {
     print: |text| write_log(Level::Info, text),
     warn: |text| write_log(Level::Warn, text),
-    // The broker has its own signal handlers. The next start removes an interrupted restore.
+    // The broker has its own signal handlers. The next start resumes an interrupted restore.
     before_end: |_| Ok(()),
 };
 

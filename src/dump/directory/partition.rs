@@ -108,6 +108,7 @@ impl<F: Fs> Partition<'_, '_, F> {
             self.rebuildable("recovery-point", what, Rebuild::RecoveryPoint)?;
         }
         self.first_segment(log_start, recovery_point.unwrap_or(0))?;
+        self.transaction_indexes(&bases)?;
         self.producers()?;
         self.segments(&bases, recovery_point)
     }
@@ -262,11 +263,27 @@ impl<F: Fs> Partition<'_, '_, F> {
         Ok(times.collect_tree())
     }
 
-    fn producers(&mut self) -> Result<(), Error> {
+    fn transaction_indexes(&mut self, bases: &[i64]) -> Result<(), Error> {
+        // The audit would read a standby's records again. Startup rebuilds an index that fails its
+        // checksum.
+        let mut logs = bases
+            .iter()
+            .map(|&base| segment_file(&self.dir, base, "log"));
+        if self
+            .check
+            .intact
+            .is_some_and(|intact| logs.any(|log| intact.contains_key(&log)))
+        {
+            return Ok(());
+        }
         for (base, fault) in index_faults(self.check.fs, &self.dir, self.check.pause) {
             let what = format!("{fault}; `mini-broker repair` has it rebuilt from the log");
             self.rebuildable(&format!("{base:020}.txnindex"), what, Rebuild::Planned)?;
         }
+        Ok(())
+    }
+
+    fn producers(&mut self) -> Result<(), Error> {
         let fault = producers_fault(self.check.fs, &self.dir);
         if let Some(fault) = fault.map_err(Error::read(&self.dir.join(PRODUCERS)))? {
             let what = format!("{fault}; the next startup rebuilds it from the log");
@@ -353,8 +370,36 @@ impl<F: Fs> Partition<'_, '_, F> {
         )
     }
 
+    /// The result of an earlier check, unless the partition's other files cast doubt on it.
+    fn earlier_summary(&self, segment: &Segment) -> Option<Summary> {
+        let intact = self.check.intact?.get(&segment.path)?;
+        let has_right_offsets = match segment.upper {
+            Some(upper) => intact.end_offset <= upper,
+            None => !intact.has_gaps,
+        };
+        let has_right_epochs = self
+            .epochs
+            .as_ref()
+            .is_none_or(|all| intact.agrees_with(all));
+        (has_right_offsets && has_right_epochs).then(|| Summary {
+            records: intact.records,
+            bytes: intact.bytes,
+            end_offset: intact.end_offset,
+            has_gaps: intact.has_gaps,
+            max_timestamp: intact.max_timestamp(),
+            ..Summary::default()
+        })
+    }
+
     fn look(&self, segment: &Segment) -> Result<Option<Scan>, Error> {
         let (mut damages, mut wrong_epochs) = (Vec::new(), Vec::new());
+        if let Some(summary) = self.earlier_summary(segment) {
+            return Ok(Some(Scan {
+                damages,
+                wrong_epochs,
+                summary,
+            }));
+        }
         let (fs, pause) = (self.check.fs, self.check.pause);
         let recovery_point = self.checkpoint(&self.check.recovery_points);
         let last_base = segment.base.filter(|_| segment.upper.is_none());

@@ -10,7 +10,7 @@ pub(super) fn checksum(text: &str) -> String {
 }
 
 /// `text` after a line with its checksum.
-pub(super) fn with_checksum(text: &str) -> String {
+pub(crate) fn with_checksum(text: &str) -> String {
     format!("{PREFIX}{}\n{text}", checksum(text))
 }
 
@@ -27,7 +27,7 @@ pub(super) fn has_checksum(text: &str) -> bool {
 ///
 /// # Errors
 /// The line is missing or wrong.
-pub(super) fn verified(text: &str) -> io::Result<&str> {
+pub(crate) fn verified(text: &str) -> io::Result<&str> {
     text.strip_prefix(PREFIX)
         .and_then(|rest| rest.split_once('\n'))
         .filter(|(expected, rest)| *expected == checksum(rest))

@@ -97,8 +97,12 @@ impl EpochHistory {
     /// The epoch that a stored batch should have, if its own cannot be right. The batch's checksum
     /// does not cover that field.
     pub(crate) fn correction(&self, head: &BatchHead) -> Option<i32> {
-        let stored = head.leader_epoch;
-        let begun = (self.starts).partition_point(|&(_, start)| start <= head.base_offset);
+        self.correction_at(head.base_offset, head.leader_epoch)
+    }
+
+    /// As [`Self::correction`], for the batch at `offset` with the epoch `stored`.
+    pub(crate) fn correction_at(&self, offset: i64, stored: i32) -> Option<i32> {
+        let begun = (self.starts).partition_point(|&(_, start)| start <= offset);
         let listed = self.starts.get(begun.saturating_sub(1));
         let listed = listed.map_or(self.first, |&(epoch, _)| epoch);
         let (expected, possible) = match begun {

@@ -14,7 +14,7 @@
 pub(super) mod append_times;
 mod checkpoint_table;
 mod checkpoints;
-mod checksum;
+pub(crate) mod checksum;
 pub(super) mod cleaned;
 mod deletion;
 pub(crate) mod first_segment;

@@ -24,6 +24,8 @@ pub(crate) const REMOVED_SEGMENTS: &str = "removed-segments";
 pub(crate) const RESTORED: &str = "restored";
 /// The directory that `restore` copies into.
 pub(crate) const RESTORE_PARTIAL: &str = "restore.partial";
+/// In [`RESTORE_PARTIAL`], marks a standby.
+pub(crate) const FOLLOWED: &str = "followed";
 /// The broker's `--min-free-bytes`, if it is set.
 pub(crate) const MIN_FREE_FILE: &str = "min-free-bytes";
 
@@ -122,11 +124,24 @@ impl<F: Fs> DataDir<F> {
     }
 }
 
+/// Completes a sentence about a data directory.
+pub(crate) const IS_STANDBY: &str = "is a standby; to take over, stop the old broker and the \
+    follower, and run the follower's `mini-broker restore` command without --follow";
+
+/// Whether `restore --follow` keeps this data directory, or has kept it.
+pub(crate) fn is_standby<F: Fs>(fs: &F, root: &Path) -> bool {
+    fs.exists(&root.join(RESTORE_PARTIAL).join(FOLLOWED))
+        .unwrap_or(false)
+}
+
 /// Refuses a directory that `restore` has not completed.
 pub(super) fn check_complete<F: Fs>(fs: &F, root: &Path) -> Result<(), Error> {
     if fs.exists(&root.join(RESTORE_PARTIAL)).unwrap_or(false) {
-        let message =
-            "a restore into it was interrupted; empty it, and run `mini-broker restore` again";
+        let message = if is_standby(fs, root) {
+            format!("it {IS_STANDBY}")
+        } else {
+            "a restore into it was interrupted; run `mini-broker restore` again".to_owned()
+        };
         return Err(Error::io("opening", root)(io::Error::other(message)));
     }
     Ok(())

@@ -7,6 +7,8 @@
 #[cfg(feature = "cli")]
 pub(crate) mod copy;
 mod open;
+#[cfg(feature = "cli")]
+pub(crate) mod prefix;
 mod producers;
 pub mod repair;
 mod scan;

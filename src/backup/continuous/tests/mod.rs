@@ -15,4 +15,6 @@ mod pruning;
 mod restoring;
 mod seeded;
 mod site;
+mod standby;
+mod standby_seeded;
 mod upgrade;

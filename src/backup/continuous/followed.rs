@@ -1,0 +1,98 @@
+//! The file that marks a standby, and records what it has durably.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+
+use super::comparison::Done;
+use crate::backup::files::{at, if_found, sync_tree};
+use crate::backup::objects::Location;
+use crate::backup::refusal;
+use crate::fs::Fs;
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::checksum::{verified, with_checksum};
+use crate::storage::data_dir::restore::{FOLLOWED, RESTORE_PARTIAL};
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Followed {
+    pub(super) location: Option<String>,
+    /// The time of the last point that was applied in full and has no damage.
+    pub(super) time_ms: i64,
+    /// By the path of the log.
+    pub(super) done: HashMap<String, Done>,
+}
+
+impl Followed {
+    /// `None` if `partial` is not that of a standby. A damaged file vouches for nothing.
+    pub(super) fn read(partial: &Path) -> io::Result<Option<Self>> {
+        let path = partial.join(FOLLOWED);
+        let parse = |text: &str| serde_json::from_str(verified(text).ok()?).ok();
+        let content = if_found(fs::read(&path)).map_err(at(&path))?;
+        Ok(content.map(|content| parse(&String::from_utf8_lossy(&content)).unwrap_or_default()))
+    }
+
+    /// Syncs the files that this describes, and then replaces the description.
+    pub(super) fn write(&mut self, partial: &Path) -> io::Result<()> {
+        // A later sync would not report the lost writes again.
+        sync_tree(partial).inspect_err(|_| self.done.clear())?;
+        let text = with_checksum(&(serde_json::to_string(self)? + "\n"));
+        let path = partial.join(FOLLOWED);
+        let new = path.with_extension("new");
+        let replace = || {
+            if_found(fs::remove_file(&new))?;
+            let mut file = File::create_new(&new)?;
+            file.write_all(text.as_bytes())?;
+            file.set_modified(self.time())?;
+            file.sync_all()?;
+            fs::rename(&new, &path)?;
+            DiskFs.sync_dir(partial)
+        };
+        replace().map_err(at(&path))
+    }
+
+    /// Monitors watch the file's modification time.
+    pub(super) fn set_time(&mut self, partial: &Path, time_ms: i64) -> io::Result<()> {
+        self.time_ms = time_ms;
+        let path = partial.join(FOLLOWED);
+        File::open(&path)
+            .and_then(|file| file.set_modified(self.time()))
+            .map_err(at(&path))
+    }
+
+    fn time(&self) -> SystemTime {
+        UNIX_EPOCH + Duration::from_millis(self.time_ms.try_into().unwrap_or(0))
+    }
+}
+
+/// The same for every spelling of a path.
+pub(super) fn location_name(location: &Location) -> String {
+    match location {
+        Location::Path(path) => path
+            .canonicalize()
+            .as_ref()
+            .unwrap_or(path)
+            .display()
+            .to_string(),
+        Location::Bucket { .. } => location.to_string(),
+    }
+}
+
+/// Refuses a data directory that is the standby of another location.
+pub(crate) fn check_location(dir: &Path, location: &Location) -> io::Result<()> {
+    // The restore reports a directory that it cannot read.
+    let followed = Followed::read(&dir.join(RESTORE_PARTIAL)).unwrap_or_default();
+    match followed.and_then(|followed| followed.location) {
+        Some(other) if other != location_name(location) => Err(refusal(
+            dir,
+            &format!(
+                "is a standby of {other}, not of {location}; correct the location, or delete \
+                 {RESTORE_PARTIAL}/{FOLLOWED} in it if the backup has moved"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}

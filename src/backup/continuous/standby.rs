@@ -1,0 +1,212 @@
+//! `restore --follow`: applies each new point to a restore that is never published.
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::io;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::blocks::if_usable;
+use super::catalog::{self, Catalog};
+use super::damage;
+use super::followed::location_name;
+use super::snapshot::{Limit, Selection, Snapshot};
+use super::stage::Stage;
+use crate::backup::objects::{Location, ObjectStore};
+use crate::backup::partial::Partial;
+use crate::backup::restore::Restore;
+use crate::backup::{Console, format_time, now_ms};
+
+const ROUND: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(15);
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Stores charge far more for a listing than for a download. So a round requests the next point by
+/// its name, and only one in so many looks for a new copy.
+const LISTING_ROUNDS: u32 = 2;
+
+/// One round in so many reads the catalog, which shows forks, checkpoints and lost points.
+pub(super) const CATALOG_ROUNDS: u32 = 60;
+
+/// After so many points in one round, the rest are listed and downloaded in parallel.
+const SERIAL_POINTS_MAX: usize = 16;
+
+/// Even an idle broker stores a point every minute, unless its interval is longer.
+const SILENCE_MAX_MS: i64 = 3 * 60_000;
+
+/// Runs until the process ends. Only an unusable directory at the start is an error.
+pub(crate) fn follow(
+    store: &dyn ObjectStore,
+    location: &Location,
+    target: &Restore<'_>,
+) -> io::Result<Infallible> {
+    let Console { print, warn, .. } = target.console;
+    let mut standby = Standby::open(store, location, target)?;
+    print(&format!(
+        "{} is a standby of {location}",
+        target.dir.display()
+    ));
+    let (mut delay, mut is_ready, mut last_warning) = (ROUND, false, String::new());
+    loop {
+        let start = Instant::now();
+        let result = standby.round();
+        delay = match standby.position {
+            Some(_) => ROUND,
+            None => RETRY_DELAY_MAX.min(delay * 2),
+        };
+        let warning = match result {
+            Ok(time_ms) if now_ms().saturating_sub(time_ms) > SILENCE_MAX_MS => format!(
+                "the standby has the newest point, but that is from {}; check the broker and its backup",
+                format_time(time_ms)
+            ),
+            Ok(time_ms) if !is_ready => {
+                print(&format!(
+                    "the standby is up to date, at {}",
+                    format_time(time_ms)
+                ));
+                String::new()
+            }
+            Ok(_) => String::new(),
+            Err(error) => format!("the standby is behind, and keeps trying: {error}"),
+        };
+        is_ready = warning.is_empty();
+        if !is_ready && warning != last_warning {
+            warn(&warning);
+        }
+        last_warning = warning;
+        thread::sleep(delay.saturating_sub(start.elapsed()));
+    }
+}
+
+pub(super) struct Standby<'a> {
+    store: &'a dyn ObjectStore,
+    stage: Stage<'a>,
+    /// `None` at first, and after a failure.
+    position: Option<Position<'a>>,
+    /// The damage of the newest point.
+    damage: Option<String>,
+    is_saved: bool,
+    pub(super) next_save: Instant,
+    _locks: (File, Partial),
+}
+
+/// The newest known point.
+struct Position<'a> {
+    catalog: Catalog,
+    snapshot: Snapshot<'a>,
+    /// The rounds since the catalog was read.
+    rounds: u32,
+    is_applied: bool,
+}
+
+impl<'a> Standby<'a> {
+    pub(super) fn open(
+        store: &'a dyn ObjectStore,
+        location: &Location,
+        target: &Restore<'_>,
+    ) -> io::Result<Self> {
+        let (lock, partial) = target.open_standby()?;
+        let mut stage = Stage::open(store, partial.path(), target.console.warn)?;
+        stage.become_standby(location_name(location))?;
+        Ok(Self {
+            store,
+            stage,
+            position: None,
+            damage: None,
+            is_saved: true,
+            next_save: Instant::now(),
+            _locks: (lock, partial),
+        })
+    }
+
+    /// Applies the newest point, and returns its time.
+    pub(super) fn round(&mut self) -> io::Result<i64> {
+        let mut position = match self.position.take() {
+            Some(position) => position.poll(self.store)?,
+            None => Position::read(self.store, None)?,
+        };
+        if !position.is_applied {
+            self.apply(&position)?;
+            position.is_applied = true;
+        }
+        if !self.is_saved && Instant::now() >= self.next_save {
+            self.stage.save()?;
+            (self.is_saved, self.next_save) = (true, Instant::now() + SAVE_INTERVAL);
+        }
+        let time_ms = self.position.insert(position).snapshot.header.time_ms;
+        match &self.damage {
+            Some(damage) => Err(io::Error::other(format!(
+                "the newest point has damage ({}); run `mini-broker verify` on the broker's data directory",
+                damage.escape_debug()
+            ))),
+            None => Ok(time_ms),
+        }
+    }
+
+    fn apply(&mut self, position: &Position<'_>) -> io::Result<()> {
+        let copy = Selection::default().find(&position.catalog)?;
+        let header = &position.snapshot.header;
+        if let Some(loss) = damage::loss(header) {
+            // Applying the point would delete the records that the broker has lost.
+            self.damage = Some(loss.to_owned());
+            return Ok(());
+        }
+        self.is_saved = false;
+        if let Some(hole) = self.stage.update(copy, &position.snapshot)?.pop() {
+            return Err(io::Error::other(hole.reason));
+        }
+        let damage = header.damage.as_deref().or(self.stage.damaged_log());
+        self.damage = damage.map(str::to_owned);
+        if self.damage.is_none() {
+            self.stage.set_time(header.time_ms)?;
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Position<'a> {
+    fn read(store: &'a dyn ObjectStore, earlier: Option<Snapshot<'a>>) -> io::Result<Self> {
+        let catalog = Catalog::read(store)?;
+        let copy = Selection::default().find(&catalog)?;
+        if copy.is_format_1 {
+            return Err(io::Error::other(
+                "the backup is written by version 0.6.0; upgrade that broker",
+            ));
+        }
+        let limit = Limit::number(catalog.last_known(copy));
+        Ok(Self {
+            snapshot: Snapshot::seek(store, copy, limit, earlier)?,
+            catalog,
+            rounds: 0,
+            is_applied: false,
+        })
+    }
+
+    fn poll(mut self, store: &'a dyn ObjectStore) -> io::Result<Self> {
+        self.rounds += 1;
+        let is_catalog_due = self.rounds >= CATALOG_ROUNDS
+            || self.rounds.is_multiple_of(LISTING_ROUNDS) && self.has_new_copy(store)?;
+        if !is_catalog_due {
+            let copy = Selection::default().find(&self.catalog)?;
+            for _ in 0..SERIAL_POINTS_MAX {
+                let next = copy.point(store, self.snapshot.header.number + 1);
+                let Some((point, link)) = if_usable(next)? else {
+                    return Ok(self);
+                };
+                self.snapshot.apply(copy, &point, link)?;
+                self.is_applied = false;
+            }
+        }
+        Self::read(store, Some(self.snapshot))
+    }
+
+    fn has_new_copy(&self, store: &dyn ObjectStore) -> io::Result<bool> {
+        match catalog::names(store)?.last() {
+            // Some stores also list empty folders.
+            Some(name) if self.catalog.find(name).is_none() => {
+                Ok(catalog::first_header(store, name)?.is_some())
+            }
+            _ => Ok(false),
+        }
+    }
+}

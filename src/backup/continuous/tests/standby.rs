@@ -1,0 +1,454 @@
+//! Restores that resume, and standbys.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::time::{Instant, UNIX_EPOCH};
+
+use super::memory::Fate;
+use super::site::{CONSOLE, DAY_MS, NOW, Site, assert_fails, checkpoint, copy_name, last_time};
+use crate::backup::continuous::point::{self, Point};
+use crate::backup::continuous::standby::{CATALOG_ROUNDS, Standby};
+use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::{Catalog, Selection, restore};
+use crate::backup::files::{list, tree};
+use crate::backup::objects::Location;
+use crate::backup::restore::Restore;
+use crate::backup::verify::count_damage;
+
+const LOG: &str = "orders-0/00000000000000000000.log";
+
+impl Site {
+    pub(super) fn partial(&self) -> PathBuf {
+        self.data.join("restore.partial")
+    }
+
+    fn as_target(&self) -> Restore<'_> {
+        Restore {
+            dir: &self.data,
+            allow_damage: false,
+            is_at_startup: false,
+            console: CONSOLE,
+        }
+    }
+
+    pub(super) fn follow(&self) -> Standby<'_> {
+        Standby::open(
+            &*self.store,
+            &Location::Path("memory".into()),
+            &self.as_target(),
+        )
+        .unwrap()
+    }
+
+    fn restore_here(&self, selection: Selection<'_>) -> io::Result<u64> {
+        restore(
+            &*self.store,
+            &Catalog::read(&*self.store)?,
+            selection,
+            &self.as_target(),
+        )
+    }
+
+    /// The path, mode and checksum of each file, including the indexes.
+    fn restored_files(&self) -> BTreeSet<String> {
+        let mut files = tree(&self.data).unwrap();
+        files.retain(|(path, found)| found.is_file() && !path.ends_with("backup-copy"));
+        let describe = |(path, found): &(PathBuf, fs::Metadata)| {
+            let crc = crc32fast::hash(&fs::read(self.data.join(path)).unwrap());
+            format!("{} {:?} {crc}", path.display(), found.permissions())
+        };
+        files.iter().map(describe).collect()
+    }
+
+    /// Completes the restore, and compares it with a fresh one. Returns the downloaded blocks.
+    #[track_caller]
+    pub(super) fn assert_completes(&self, selection: Selection<'_>) -> usize {
+        let before = self.block_downloads();
+        assert_eq!(self.restore_here(selection).unwrap(), 0);
+        let downloads = self.block_downloads() - before;
+        let fresh = self
+            .restore(selection.copy, selection.at_ms)
+            .unwrap()
+            .restored_files();
+        let own = self.restored_files();
+        let differences: Vec<_> = own.symmetric_difference(&fresh).collect();
+        assert!(differences.is_empty(), "{differences:#?}");
+        downloads
+    }
+
+    fn block_downloads(&self) -> usize {
+        self.store.count_requests("GET blocks")
+    }
+
+    /// The time that a monitor sees.
+    fn followed_ms(&self) -> i64 {
+        let time = self
+            .partial()
+            .join("followed")
+            .metadata()
+            .unwrap()
+            .modified()
+            .unwrap();
+        time.duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_millis()
+            .try_into()
+            .unwrap()
+    }
+
+    #[track_caller]
+    fn assert_has_log_of(&self, primary: &Self) {
+        assert!(
+            fs::read(self.partial().join(LOG)).unwrap()
+                == fs::read(primary.data.join(LOG)).unwrap()
+        );
+    }
+}
+
+/// More blocks than the metadata and a few small records need, and far fewer than [`pair`] stores.
+const FEW_BLOCKS: usize = 15;
+
+/// A primary whose backup has about 100 blocks, and an empty spare machine.
+fn pair() -> (Site, Writer, Site) {
+    let site = Site::new();
+    for extra in 0..4 {
+        site.put("orders", 400_000 + extra);
+    }
+    let (writer, spare) = (site.back_up(), Site::empty(&site.store));
+    (site, writer, spare)
+}
+
+fn append(site: &Site, writer: &mut Writer, bytes: usize) {
+    site.put("orders", bytes);
+    writer.round(NOW).unwrap();
+}
+
+/// Runs until the standby has read the catalog and saved its state, or fails.
+fn catch_up(standby: &mut Standby<'_>) -> io::Result<i64> {
+    for _ in 0..CATALOG_ROUNDS {
+        standby.round()?;
+    }
+    standby.next_save = Instant::now();
+    standby.round()
+}
+
+fn flip(path: PathBuf, position: usize) {
+    let mut content = fs::read(&path).unwrap();
+    content[position] ^= 1;
+    fs::write(path, content).unwrap();
+}
+
+#[test]
+fn an_interrupted_restore_downloads_only_what_is_missing_or_wrong() {
+    let (site, _writer, spare) = pair();
+    let mut blocks = 0;
+    site.store.on_request(move |line| {
+        blocks += usize::from(line.starts_with("GET blocks"));
+        if blocks > 95 {
+            Fate::Refused
+        } else {
+            Fate::Done
+        }
+    });
+    assert_fails(spare.prepare(), "the store is down");
+    site.store.recover();
+    flip(spare.partial().join(LOG), 50_000);
+    fs::create_dir(spare.partial().join("stray-0")).unwrap();
+    fs::write(spare.partial().join("topics/orders"), [b'x'; 5000]).unwrap();
+    assert!(spare.assert_completes(Selection::default()) < FEW_BLOCKS);
+}
+
+#[test]
+fn a_restore_that_was_killed_while_it_moved_its_files_resumes() {
+    let (_site, _writer, spare) = pair();
+    spare.prepare().unwrap();
+    for unmoved in [0, 3, usize::MAX] {
+        let names = list(&spare.data).unwrap();
+        fs::create_dir(spare.partial()).unwrap();
+        for name in names
+            .keys()
+            .rev()
+            .filter(|name| *name != "backup-copy")
+            .take(unmoved)
+        {
+            fs::rename(spare.data.join(name), spare.partial().join(name)).unwrap();
+        }
+        fs::write(spare.data.join("notes"), "").unwrap();
+        assert_fails(spare.restore_here(Selection::default()), "is not empty");
+        fs::remove_file(spare.data.join("notes")).unwrap();
+        assert!(spare.assert_completes(Selection::default()) < FEW_BLOCKS);
+    }
+    assert_fails(spare.restore_here(Selection::default()), "is not empty");
+}
+
+#[test]
+fn a_restore_includes_what_the_broker_stored_during_the_download() {
+    let (site, mut writer, _) = pair();
+    for has_restarted in [false, true] {
+        let (mut spare, catalog) = (Site::empty(&site.store), site.catalog());
+        if has_restarted {
+            writer = site.back_up();
+        }
+        append(&site, &mut writer, 100);
+        restore(
+            &*site.store,
+            &catalog,
+            Selection::default(),
+            &spare.as_target(),
+        )
+        .unwrap();
+        assert_eq!(spare.logs(), site.logs());
+        if has_restarted {
+            spare.start();
+            spare.back_up();
+            assert_eq!(site.catalog().fork(), None);
+        }
+    }
+}
+
+#[test]
+fn a_standby_only_reads_the_store_and_is_never_served() {
+    let (site, writer, spare) = pair();
+    site.store.state().requests.clear();
+    let mut standby = spare.follow();
+    assert_eq!(spare.followed_ms(), 0);
+    catch_up(&mut standby).unwrap();
+    assert_eq!(spare.followed_ms(), last_time(&writer));
+    assert_fails(spare.restore_here(Selection::default()), "is in use");
+    drop(standby);
+    assert_fails(spare.prepare(), "is a standby");
+    assert!(spare.assert_completes(Selection::default()) < FEW_BLOCKS);
+    assert_eq!(
+        site.store.count_requests("PUT") + site.store.count_requests("DELETE"),
+        0
+    );
+}
+
+#[test]
+fn a_standby_ages_while_the_store_is_unreachable_and_survives_a_failed_takeover() {
+    let (site, mut writer, spare) = pair();
+    let mut standby = spare.follow();
+    let time_ms = standby.round().unwrap();
+    append(&site, &mut writer, 30_000);
+    for requests in ["GET blocks", ""] {
+        site.store.fail(requests, Fate::Refused);
+        assert_fails(standby.round(), "the store is down");
+        assert_eq!(spare.followed_ms(), time_ms);
+    }
+    site.store.recover();
+    standby.round().unwrap();
+    assert_eq!(spare.followed_ms(), last_time(&writer));
+    drop(standby);
+    append(&site, &mut writer, 30_001);
+    site.store.fail("GET blocks", Fate::Refused);
+    assert_fails(
+        spare.restore_here(Selection::default()),
+        "the store is down",
+    );
+    site.store.recover();
+    assert_fails(spare.prepare(), "is a standby");
+    assert!(spare.assert_completes(Selection::default()) < FEW_BLOCKS);
+}
+
+#[test]
+fn midnight_a_restart_and_a_pruned_copy_cost_a_standby_only_the_differences() {
+    let (mut site, mut writer, spare) = pair();
+    let mut standby = spare.follow();
+    standby.round().unwrap();
+    for event in ["midnight", "restart", "pruning"] {
+        let followed = copy_name(&writer);
+        checkpoint(&mut writer);
+        site.put("orders", 100);
+        if event == "midnight" {
+            writer.round(NOW + DAY_MS).unwrap();
+        } else {
+            site.stop();
+            site.start();
+            writer = site.back_up();
+        }
+        assert_ne!(copy_name(&writer), followed);
+        if event == "pruning" {
+            site.store.remove_all(&format!("copies/{followed}"));
+        }
+        let before = spare.block_downloads();
+        standby.round().unwrap();
+        assert_eq!(standby.round().unwrap(), last_time(&writer), "{event}");
+        assert!(spare.block_downloads() - before < FEW_BLOCKS, "{event}");
+        spare.assert_has_log_of(&site);
+    }
+}
+
+#[test]
+fn a_standby_follows_a_primary_that_goes_back_and_writes_other_records_of_the_same_size() {
+    let (site, mut writer, spare) = pair();
+    let earlier_ms = last_time(&writer);
+    site.ask("PUT orders wrong");
+    writer.round(NOW).unwrap();
+    let mut standby = spare.follow();
+    catch_up(&mut standby).unwrap();
+    let mut back = site.restore(None, Some(earlier_ms)).unwrap();
+    back.start();
+    back.ask("PUT orders right");
+    back.back_up();
+    standby.round().unwrap();
+    standby.round().unwrap();
+    spare.assert_has_log_of(&back);
+    // After this kill, the saved state must not vouch for the overwritten record.
+    drop(standby);
+    let first = Selection {
+        copy: Some(&copy_name(&writer)),
+        at_ms: None,
+    };
+    assert!(spare.assert_completes(first) < FEW_BLOCKS);
+    assert!(spare.holds("orders", "wrong"));
+}
+
+#[test]
+fn a_standby_keeps_its_files_during_a_fork_and_a_chosen_copy_reuses_them() {
+    let (site, mut writer, spare) = pair();
+    let mut standby = spare.follow();
+    standby.round().unwrap();
+    let mut second = site.restore(None, None).unwrap();
+    append(&site, &mut writer, 100);
+    second.start();
+    second.back_up();
+    assert_fails(catch_up(&mut standby), "has forked");
+    drop(standby);
+    assert_fails(spare.restore_here(Selection::default()), "has forked");
+    let original = Selection {
+        copy: Some(&copy_name(&writer)),
+        at_ms: None,
+    };
+    assert!(spare.assert_completes(original) < FEW_BLOCKS);
+}
+
+#[test]
+fn a_standby_reports_lost_objects_and_a_newer_format_and_an_earlier_time_reuses_its_files() {
+    let (site, mut writer, spare) = pair();
+    let time_ms = spare.follow().round().unwrap();
+    let earlier = site.store.state().objects.clone();
+    append(&site, &mut writer, 40_000);
+    writer.round(NOW).unwrap();
+    let key = point::key(&copy_name(&writer), 1);
+    let block = Point::read(&*site.store, &key)
+        .unwrap()
+        .0
+        .blocks()
+        .next()
+        .unwrap();
+    let later = site.store.state().objects.clone();
+    let newer_format = zstd::bulk::compress(b"mini-broker-point 3 x\n", 1).unwrap();
+    for (key, content, words) in [
+        (key.clone(), None, "is missing"),
+        (key, Some(newer_format), "use a newer version"),
+        (block.hash.block_key(), Some(vec![1]), "is damaged"),
+    ] {
+        site.store.state().objects.clone_from(&earlier);
+        let mut standby = spare.follow();
+        standby.round().unwrap();
+        site.store.state().objects.clone_from(&later);
+        site.store.remove_all(&key);
+        site.store
+            .state()
+            .objects
+            .extend(content.map(|content| (key, (content, 0))));
+        assert_fails(catch_up(&mut standby), words);
+        drop(standby);
+        assert_fails(spare.restore_here(Selection::default()), words);
+        assert_eq!(spare.followed_ms(), time_ms);
+    }
+    let usable = Selection {
+        copy: None,
+        at_ms: Some(time_ms),
+    };
+    assert!(spare.assert_completes(usable) < FEW_BLOCKS);
+}
+
+#[test]
+fn records_that_were_stored_with_damage_age_the_standby_and_fail_the_takeover() {
+    let (site, mut writer, spare) = pair();
+    let mut standby = spare.follow();
+    let time_ms = standby.round().unwrap();
+    let end = fs::read(site.data.join(LOG)).unwrap().len();
+    site.put("orders", 1000);
+    flip(site.data.join(LOG), end + 500);
+    append(&site, &mut writer, 100);
+    assert_fails(catch_up(&mut standby), "has damage");
+    drop(standby);
+    assert_fails(spare.restore_here(Selection::default()), "is damaged");
+    assert_eq!(spare.followed_ms(), time_ms);
+    let usable = Selection {
+        copy: None,
+        at_ms: Some(time_ms),
+    };
+    assert!(spare.assert_completes(usable) < FEW_BLOCKS);
+}
+
+#[test]
+fn a_standby_keeps_a_segment_that_the_broker_has_lost() {
+    let site = Site::new();
+    site.ask("CREATE small segment.bytes=4096");
+    for _ in 0..4 {
+        site.put("small", 3000);
+    }
+    let (mut writer, spare) = (site.back_up(), Site::empty(&site.store));
+    let mut standby = spare.follow();
+    standby.round().unwrap();
+    let segment = "small-0/00000000000000000001.log";
+    fs::remove_file(site.data.join(segment)).unwrap();
+    append(&site, &mut writer, 100);
+    assert_fails(catch_up(&mut standby), "lacks records");
+    assert!(spare.partial().join(segment).exists());
+}
+
+#[test]
+fn a_takeover_corrects_a_wrong_leader_epoch_as_a_fresh_restore_does() {
+    let mut site = Site::new();
+    site.ask("CREATE batches record.version=3");
+    site.stop();
+    site.start();
+    site.put("batches", 100);
+    flip(site.first_log("batches"), 13);
+    site.back_up();
+    let spare = Site::empty(&site.store);
+    spare.follow().round().unwrap();
+    spare.assert_completes(Selection::default());
+    assert_ne!(spare.logs(), site.logs());
+}
+
+#[test]
+fn a_standby_keeps_its_records_if_the_store_is_lost_and_another_cluster_fills_it() {
+    let (site, _writer, spare) = pair();
+    let mut standby = spare.follow();
+    standby.round().unwrap();
+    site.store.remove_all("");
+    assert_fails(catch_up(&mut standby), "the backup is gone");
+    let mut other = Site::empty(&site.store);
+    other.start();
+    other.back_up();
+    assert_fails(standby.round(), "now belongs to the cluster");
+    spare.assert_has_log_of(&site);
+}
+
+/// A flipped bit shows whether the bytes are read. The broker's background check finds such rot.
+#[test]
+fn a_takeover_reads_done_records_only_if_the_saved_state_does_not_apply() {
+    let (site, mut writer, spare) = pair();
+    append(&site, &mut writer, 50);
+    spare.follow().round().unwrap();
+    // This merges the last done extent with later ones.
+    for _ in 0..8 {
+        append(&site, &mut writer, 50);
+    }
+    checkpoint(&mut writer);
+    flip(spare.partial().join(LOG), 50_000);
+    for name in ["followed", "orders-0/00000000000000000000.index"] {
+        let clone = spare.snapshot();
+        fs::write(clone.partial().join(name), "x").unwrap();
+        assert!(clone.assert_completes(Selection::default()) < FEW_BLOCKS);
+    }
+    spare.restore_here(Selection::default()).unwrap();
+    assert_eq!(count_damage(&spare.data).unwrap(), 1);
+}

@@ -1,0 +1,67 @@
+//! `restore --follow`, with objects in a directory.
+
+use std::fs;
+
+use crate::harness::Server;
+use crate::harness::follower::Follower;
+use crate::setup::{Dir, str, tool};
+
+fn refusal(args: &[&str]) -> String {
+    let (code, _, err) = tool(args);
+    assert_eq!(code, 1, "{err}");
+    err
+}
+
+#[test]
+fn a_standby_survives_signals_and_serves_only_after_a_restore_from_its_own_store() {
+    let (dir, store, spare) = (Dir::new(), Dir::new(), Dir::new());
+    let (url, standby) = (str(&store.data), str(&spare.data));
+    let flags = ["--backup", url, "--backup-every=100ms"];
+    assert!(Server::start(&dir.data, &flags).stop().success());
+    let server = Server::start(&dir.data, &flags);
+    for (signal, code) in [("KILL", None), ("TERM", Some(0))] {
+        let follower = Follower::start(&store.data, &spare.data);
+        follower.wait_for_output("the standby is up to date");
+        server.client().ask(&format!("PUT orders {signal}"));
+        follower.wait_for_record("orders", signal);
+        assert!(refusal(&["restore", url, standby]).contains("is in use"));
+        assert_eq!(follower.stop(signal).code(), code);
+    }
+    server.client().ask("PUT orders last");
+    assert!(server.stop().success());
+
+    let serve = ["--listen=127.0.0.1:0", "--data-dir", standby];
+    let other = "tests/data/backup-objects-2";
+    for args in [
+        &serve[..],
+        &[serve, flags].concat(),
+        &["restore", other, standby],
+        &["restore", other, standby, "--follow"],
+        &["restore", str(&dir.data), standby],
+    ] {
+        assert!(refusal(args).contains("is a standby"), "{args:?}");
+    }
+    let (code, out, err) = tool(&["restore", &format!("{url}/"), standby]);
+    assert!(code == 0 && out.contains("good records: 3"), "{out}{err}");
+    assert!(refusal(&["restore", url, standby, "--follow"]).contains("is not empty"));
+    let server = Server::start(&spare.data, &flags);
+    let values = server.client().list("READ orders 0 as=value").1;
+    assert_eq!(values, ["KILL", "TERM", "last"]);
+    assert!(server.stop().success());
+}
+
+#[test]
+fn following_needs_a_continuous_backup_and_its_newest_point() {
+    let (copy, empty, spare) = (Dir::filled(), Dir::new(), Dir::new());
+    for folder in ["blocks", "copies"] {
+        fs::create_dir_all(empty.data.join(folder)).unwrap();
+    }
+    let follow = ["restore", str(&copy.data), str(&spare.data), "--follow"];
+    assert!(refusal(&follow).contains("holds no continuous backup"));
+    let follow = ["restore", str(&empty.data), str(&spare.data), "--follow"];
+    assert!(refusal(&follow).contains("found no backup"));
+    for flag in ["--at=2020-01-01 00:00", "--copy=x", "--allow-damage"] {
+        assert_eq!(tool(&[&follow[..], &[flag]].concat()).0, 2, "{flag}");
+    }
+    assert!(!spare.data.exists());
+}
