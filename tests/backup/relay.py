@@ -47,6 +47,8 @@ class Relay(socketserver.ThreadingTCPServer):
         self.endpoint = f"http://127.0.0.1:{self.server_address[1]}"
         self.fault: str | None = None
         self.is_slow, self.up, self.down = is_slow, Link(), Link()
+        # The delay of each request while the link is not slow.
+        self.delay_seconds = 0.0
         # For a broker with a shifted clock, whose signatures are invalid. The store must be public.
         self.removes_signatures = False
         self.requests = self.failed_requests = 0
@@ -74,7 +76,7 @@ class Relay(socketserver.ThreadingTCPServer):
                     if self.removes_signatures:
                         line, end_of_line, rest = data.partition(b"\r\n")
                         data = re.sub(rb"X-Amz-[^& ]*&?", b"", line) + end_of_line + rest
-                    time.sleep(REQUEST_DELAY_SECONDS if self.is_slow else 0)
+                    time.sleep(REQUEST_DELAY_SECONDS if self.is_slow else self.delay_seconds)
                 previous = source
                 (self.up if source is client else self.down).carry(len(data), self.is_slow)
                 (store if source is client else client).sendall(data)
