@@ -234,9 +234,12 @@ impl<F: Fs> Log<F> {
     /// for it, and does not wait.
     pub(in crate::storage) fn has_stored_producers(&mut self, below: i64) -> bool {
         self.store_producers();
-        if !self.snapshots.taken.is_empty() && !self.snapshots.is_writing() {
-            // The sync of the last sealed segment leads to it.
-            self.background();
+        while !self.snapshots.taken.is_empty() && !self.snapshots.is_writing() {
+            // The sync of the last sealed segment leads to it. If no sync were running on return,
+            // retention would give up until its next pass.
+            if !self.background() || self.is_syncing() {
+                break;
+            }
         }
         // Poll once: the write can fail between two polls.
         let is_idle = !self.snapshots.is_writing() && self.snapshots.taken.is_empty();
