@@ -210,6 +210,10 @@ impl Fs for DiskFs {
         sys::boot_id()
     }
 
+    fn needs_room_to_create(&self, path: &Path) -> bool {
+        sys::is_xfs(path)
+    }
+
     fn total_bytes(&self, path: &Path) -> Option<u64> {
         sys::total_bytes(path)
     }

@@ -387,6 +387,12 @@ pub trait Fs: Clone + Debug + 'static {
         None
     }
 
+    /// Whether creating even an empty file at `path` needs hundreds of kilobytes of free space.
+    #[doc(hidden)]
+    fn needs_room_to_create(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Identifies this boot of the machine, if that is possible. Unsynced writes last as long.
     #[doc(hidden)]
     fn boot_id(&self) -> Option<String> {

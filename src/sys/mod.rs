@@ -248,6 +248,19 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
+/// Whether `path` is on XFS.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_xfs(path: &Path) -> bool {
+    // The number's type differs between systems.
+    rustix::fs::statfs(path)
+        .is_ok_and(|stat| i128::from(stat.f_type) == i128::from(libc::XFS_SUPER_MAGIC))
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn is_xfs(_: &Path) -> bool {
+    false
+}
+
 /// The size of the file system that holds `path`.
 pub(crate) fn total_bytes(path: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(path).ok()?;

@@ -23,6 +23,10 @@ pub(super) const TMP: &str = "tmp";
 pub(super) const SPARE: &str = "spare";
 const SPARE_BYTES: u64 = 64 * 1024;
 
+/// Added to `spare` where creating a file needs much free space, as on XFS. It also covers the
+/// snapshots that are written between the removal of `spare` and an operator's trim.
+const CREATION_BYTES: u64 = 4 << 20;
+
 /// The work of rewriting one byte of a text file.
 const TEXT_BYTE_COST: usize = 8;
 
@@ -452,8 +456,13 @@ impl<F: Fs> Checkpoints<F> {
             .fs
             .open(&path, OpenMode::CreateOrKeep)
             .map_err(Error::io("creation", &path))?;
+        let extra = if self.fs.needs_room_to_create(&self.root) {
+            CREATION_BYTES
+        } else {
+            0
+        };
         spare
-            .allocate(self.spare_bytes.get())
+            .allocate(self.spare_bytes.get() + extra)
             .map_err(Error::io("allocation", &path))?;
         // Not synced: a spare that a power cut takes is made again by the next start.
         self.has_spare.set(true);
