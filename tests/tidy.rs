@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("clock", &["api", "sys"]),
     ("auth", &["api", "entropy"]),
     ("outbox", &["api", "sys"]),
-    ("storage", &["api", "entropy", "format", "fs", "record"]),
+    ("storage", &["api", "entropy", "format", "fs", "murmur2", "record"]),
     ("broker", &["api", "auth", "clock", "format", "fs", "murmur2", "record", "storage"]),
     ("protocol", &["api", "format", "json", "outbox", "record", "text", "timestamp"]),
     ("search", &["api", "format", "json", "record", "schema", "timestamp"]),

@@ -295,7 +295,27 @@ impl InForce<'_> {
         LogSettings {
             released: self.log_config(),
             max_age_ms: self.max_age_ms(),
+            has_automatic_segments: self.has_automatic_segments(),
         }
+    }
+
+    /// Whether the policy is exactly `delete`, and nobody has chosen the size or age of segments.
+    /// A broker-wide value that repeats the built-in one is no choice: many sample files do that.
+    fn has_automatic_segments(&self) -> bool {
+        let is_unchosen = |Key(entry): Key| {
+            let (value, source) = self.get(entry);
+            value == Value::Number(entry.default) && source != ConfigSource::Topic
+        };
+        self.allows_deletion()
+            && !self.log_config().cleanup.compacts()
+            && is_unchosen(keys::SEGMENT_BYTES)
+            && is_unchosen(keys::SEGMENT_MS)
+    }
+
+    /// See [`ignored_codec`].
+    pub(super) fn ignored_codec(&self) -> Option<String> {
+        let Key(entry) = keys::COMPRESSION_TYPE;
+        ignored_codec(entry.name, &entry.kind.show(&self.get(entry).0))
     }
 
     /// The released part of what the engine acts on.
@@ -402,6 +422,14 @@ fn in_milliseconds<'a>(name: &'a str, text: &str, place: Scope) -> (&'a str, Str
         ),
         None => (name, text.to_owned()),
     }
+}
+
+/// The warning for a setting that asks the broker to compress. It never does, because some
+/// clients that read a topic today lack its codec.
+pub(crate) fn ignored_codec(name: &str, value: &str) -> Option<String> {
+    let is_codec = matches!(value, "gzip" | "snappy" | "lz4" | "zstd");
+    (is_codec && name == keys::COMPRESSION_TYPE.name())
+        .then(|| format!("{name}={value} has no effect in mini-broker; set it in the producers"))
 }
 
 /// The topic settings that decide which records are deleted, or when.

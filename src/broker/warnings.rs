@@ -2,22 +2,9 @@
 //!
 //! A row in [`Broker::warnings`] reaches `WARNINGS`, `status`, the page and `/metrics`. Document its kind in docs/reference/monitoring.md.
 
-use std::cmp::Reverse;
-
 use super::Broker;
-use super::store::Store;
 use crate::api::Now;
 use crate::fs::Fs;
-use crate::ordered::SharedSort;
-
-/// The disk is nearly full when less than this fraction of it is left for appends.
-const LOW_SPACE_DIVISOR: u64 = 10;
-
-/// With this much left, even a large disk is not nearly full.
-const LOW_SPACE_BYTES_MAX: u64 = 20 << 30;
-
-/// The number of topics that the warning names.
-const LARGEST_TOPICS: usize = 3;
 
 /// The only kind whose message may also name transactional ids.
 pub(super) const RESTORED_CLIENTS: &str = "restored_clients";
@@ -72,57 +59,6 @@ impl<F: Fs> Broker<F> {
     /// Only the launcher knows the container's volumes.
     pub(crate) fn set_volume_warning(&mut self, warning: Option<String>) {
         self.store.stats.volume_warning = warning;
-    }
-}
-
-impl<F: Fs> Store<F> {
-    fn disk_space_warning(&self) -> Option<String> {
-        let total = self.fs.total_bytes(&self.settings.data_dir)?;
-        let free = self.data_dir.free_bytes().ok()?;
-        let min_free = self.settings.min_free_bytes;
-        if free.saturating_sub(min_free) >= (total / LOW_SPACE_DIVISOR).min(LOW_SPACE_BYTES_MAX) {
-            return None;
-        }
-        let limit = match min_free {
-            0 => String::new(),
-            _ => format!(", and --min-free-bytes is {}", format_bytes(min_free)),
-        };
-        Some(format!(
-            "the disk is {}: {} of {} is free{limit}. {}",
-            if free > min_free {
-                "nearly full"
-            } else {
-                "full"
-            },
-            format_bytes(free),
-            format_bytes(total),
-            self.disk_space_advice()
-        ))
-    }
-
-    fn disk_space_advice(&self) -> String {
-        let mut sizes = Vec::new();
-        for topic in self.topics.iter() {
-            let logs = topic.partitions.iter().filter_map(|&key| self.log(key));
-            let bytes: u64 = logs.map(crate::storage::Log::bytes).sum();
-            if bytes > 0 {
-                sizes.push((bytes, &topic.name));
-            }
-        }
-        if sizes.is_empty() {
-            return "The topics are empty, so delete other files or add space".to_owned();
-        }
-        sizes.order_by_key(|&(bytes, _)| Reverse(bytes));
-        let largest: Vec<_> = sizes
-            .iter()
-            .take(LARGEST_TOPICS)
-            .map(|&(bytes, name)| format!("{name} ({})", format_bytes(bytes)))
-            .collect();
-        format!(
-            "Topics use {}; the largest: {}. Shorten their retention, delete other files, or add space",
-            format_bytes(sizes.iter().map(|&(bytes, _)| bytes).sum()),
-            largest.join(", ")
-        )
     }
 }
 

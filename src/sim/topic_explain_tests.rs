@@ -438,3 +438,29 @@ fn a_clock_that_is_always_ahead_is_not_said_to_delay_retention() {
         },
     );
 }
+
+#[test]
+fn the_oldest_record_of_an_automatic_segment_goes_when_the_explanation_says() {
+    scenario("retention.ms=600000", async |sim, mut admin| {
+        admin.must("PUT t first").await;
+        expect(&mut admin, "oldest_record", "25 minutes if writes continue").await;
+        for _ in 0..30 {
+            sim.sleep(60_000).await;
+            admin.must("PUT t later").await;
+        }
+        expect(&mut admin, "deleted_by_time", "10 minutes").await;
+    });
+}
+
+#[test]
+fn a_codec_on_the_topic_is_a_finding_until_the_producer_compresses() {
+    const ATTRIBUTES_LOW_BYTE: usize = 22;
+    scenario("compression.type=zstd", async |sim, mut admin| {
+        admin.must("PUT t plain").await;
+        expect(&mut admin, "ignored_setting", "without compression").await;
+        let mut batches = std::iter::repeat_with(|| numbered(&sim, 200));
+        let compressed = batches.find(|batch| batch[ATTRIBUTES_LOW_BYTE] != 0);
+        produce(&sim, 0, &compressed.unwrap()).await;
+        assert_eq!(finding(&inspect(&mut admin).await, "ignored_setting"), None);
+    });
+}

@@ -105,6 +105,7 @@ impl Sim {
     pub(super) fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         crate::entropy::SEEDED.set(Some(rng.fork()));
+        crate::storage::SMALLEST_SEGMENT.set(None);
         let is_traced = std::env::var_os("SEED").is_some();
         #[cfg(feature = "cli")]
         if is_traced {

@@ -120,6 +120,17 @@ pub(crate) struct LogSettings {
     /// `message.timestamp.before.max.ms`, where it applies. The broker checks it, because its own
     /// appends are exempt.
     pub(crate) max_age_ms: Option<i64>,
+    /// Whether segments grow with the log, and are sealed when their first record expires.
+    /// `segment.bytes` and `segment.ms` are then only upper limits.
+    pub(crate) has_automatic_segments: bool,
+}
+
+impl LogSettings {
+    /// The age of its first record at which retention seals a segment, if that is before
+    /// `segment.ms`.
+    pub(crate) fn early_seal_ms(&self) -> Option<i64> {
+        Some(self.age_limit_ms()).filter(|ms| self.has_automatic_segments && *ms < self.segment_ms)
+    }
 }
 
 impl Deref for LogSettings {

@@ -41,6 +41,8 @@ pub use context::LogContext;
 pub use error::{Damage, Error};
 
 pub(crate) use log::producers::txn_index::{Aborted, ENTRY_BYTES as TXN_ENTRY_BYTES};
+#[cfg(test)]
+pub(crate) use log::sizing::SMALLEST_SEGMENT;
 pub use log::snapshots::producers_fault;
 pub use log::{Log, Placed, sync_opened};
 pub(crate) use probe::PROBE_BYTES;

@@ -46,7 +46,7 @@ impl<F: Fs> Log<F> {
         let file = probe(&self.context.fs, &path, failed.bytes.max(PROBE_BYTES))?;
         if failed.exceeds_file_size_limit {
             let end = self.active.written.bytes + failed.bytes;
-            file.set_len(end.min(self.config.segment_bytes.into()))?;
+            file.set_len(end.min(self.active.size_limit))?;
         }
         self.health.failed_write = FailedWrite::default();
         Ok(())

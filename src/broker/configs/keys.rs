@@ -4,6 +4,7 @@
 use super::table::{Entry, GROUP_TABLE, TABLE};
 
 pub(crate) const CLEANUP_POLICY: Key = key("cleanup.policy");
+pub(crate) const COMPRESSION_TYPE: Key = key("compression.type");
 pub(crate) const CONNECTIONS_MAX_REAUTH_MS: Key = key("connections.max.reauth.ms");
 pub(crate) const GROUP_MAX_SESSION_MS: Key = key("group.max.session.timeout.ms");
 pub(crate) const GROUP_MIN_SESSION_MS: Key = key("group.min.session.timeout.ms");
@@ -14,6 +15,8 @@ pub(crate) const MAX_COMPACTION_LAG_MS: Key = key("max.compaction.lag.ms");
 pub(crate) const NODE_ID: Key = key("node.id");
 pub(crate) const REMOTE_STORAGE_ENABLE: Key = key("remote.storage.enable");
 pub(crate) const SASL_MECHANISMS: Key = key("sasl.enabled.mechanisms");
+pub(crate) const SEGMENT_BYTES: Key = key("segment.bytes");
+pub(crate) const SEGMENT_MS: Key = key("segment.ms");
 pub(crate) const TRANSACTION_MAX_TIMEOUT_MS: Key = key("transaction.max.timeout.ms");
 pub(crate) const TRANSACTIONAL_ID_EXPIRATION_MS: Key = key("transactional.id.expiration.ms");
 pub(crate) const VALUE_SCHEMA_VALIDATION: Key = key("confluent.value.schema.validation");

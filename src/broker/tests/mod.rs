@@ -27,6 +27,7 @@
 
 mod admin;
 mod appends;
+mod automatic_segments;
 mod browse;
 mod cleaning;
 mod clocks;

@@ -89,7 +89,7 @@ fn a_warning_names_five_topics_and_counts_the_rest() {
 
 #[test]
 fn the_advised_segment_size_lets_retention_by_size_delete() {
-    let rig = &mut rig(&[("retention.bytes", "1000")]);
+    let rig = &mut rig(&[("retention.bytes", "1000"), ("segment.bytes", "1GiB")]);
     put_megabytes(rig, 3);
     assert_eq!(warning(rig, ACTIVE), None);
     put_megabytes(rig, 2);
@@ -101,7 +101,7 @@ fn the_advised_segment_size_lets_retention_by_size_delete() {
 
 #[test]
 fn the_advised_segment_time_lets_a_lowered_retention_time_delete() {
-    let rig = &mut rig(&[]);
+    let rig = &mut rig(&[("segment.bytes", "1GiB")]);
     put_megabytes(rig, 5);
     rig.later(100 * HOUR);
     rig.put("t", "new");
@@ -113,4 +113,14 @@ fn the_advised_segment_time_lets_a_lowered_retention_time_delete() {
         rig.put("t", "newer");
     }
     assert_eq!(rig.offsets("t"), [(0, 6, 9)]);
+}
+
+#[test]
+fn smaller_segments_are_advised_neither_for_automatic_ones_nor_on_a_full_disk() {
+    let rig = &mut rig(&[("retention.bytes", "1000")]);
+    put_megabytes(rig, 5);
+    assert_eq!(warning(rig, ACTIVE), None);
+    rig.alter("t", &[("segment.bytes", "1GiB")]);
+    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    assert!(!warning(rig, ACTIVE).unwrap().contains("topics alter"));
 }

@@ -272,3 +272,44 @@ fn appends_stop_before_the_disk_is_full_and_come_back() {
     rig.pass(Duration::from_millis(100));
     rig.put("a", "x");
 }
+
+#[test]
+fn the_first_advised_trim_lets_writes_resume_even_during_a_backup() {
+    for (segment_bytes, keeps_half) in [("8192", true), ("1GiB", false)] {
+        let mut rig = rig(0, segment_bytes);
+        rig.create("a", 1, &[]);
+        let _backup = rig.mem.lock(Path::new("/data/topics")).unwrap();
+        rig.broker.tick(&rig.clock);
+        assert!(rig.broker.store.backup.paused_until().is_some());
+        rig.mem.set_capacity(Some(rig.mem.used_bytes() + 200_000));
+        let end = i64::try_from(fill(&mut rig, "a").len()).unwrap();
+        let (kept, before) = if keeps_half {
+            (end / 2, format!("-{}", end / 2))
+        } else {
+            (0, "latest".to_owned())
+        };
+        let warning = rig.broker.store.disk_space_warning().unwrap();
+        let command = format!("mini-broker topics trim --before {before} a");
+        assert_eq!(warning.split('`').nth(1), Some(&*command), "{warning}");
+        rig.trim("a", end - kept);
+        rig.later(Duration::from_secs(1));
+        assert!(i64::try_from(fill(&mut rig, "a").len()).unwrap() > end / 3);
+    }
+}
+
+#[test]
+fn the_spare_makes_room_for_the_successor_of_a_trimmed_segment() {
+    let disk = MemFs::new();
+    let seen = disk.clone();
+    // Like XFS, it creates no file in its last free pages.
+    let fs = FaultFs::with_hook(disk, move |operation| {
+        let is_low = seen.free_bytes(Path::new("/")).unwrap() < 30_000;
+        (is_low && operation == crate::fs::fault::Operation::Create).then_some(FaultKind::NoSpace)
+    });
+    let mut rig = Rig::start_on(fs, settings(FsyncPolicy::Always), 1_000_000).unwrap();
+    rig.put("a", &"x".repeat(200_000));
+    rig.trim("a", 1);
+    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.settle();
+    assert_eq!(rig.put("a", &"x".repeat(100_000)), (0, 1));
+}

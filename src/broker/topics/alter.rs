@@ -28,6 +28,7 @@ impl<F: Fs> Store<F> {
         let overrides = topic.overrides.altered(configs)?;
         self.check_overrides(&topic.overrides, &overrides)?;
         self.allow_settings(&overrides)?;
+        self.warn_of_codec(&topic.name, &overrides);
         let count = topic.partition_count();
         let new = topic_file((&topic.name, topic.uuid), count, &overrides);
         if let Err(error) = self.data_dir.write_topic(&new) {

@@ -64,6 +64,7 @@ impl<F: Fs> Store<F> {
         self.check_served(name.as_bytes())?;
         self.check_limits(name, partitions, 0)?;
         self.allow_settings(overrides)?;
+        self.warn_of_codec(name, overrides);
         self.free_name(name)
             .map_err(|error| errors::of_system(&error))
     }

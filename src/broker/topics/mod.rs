@@ -73,6 +73,13 @@ impl<F: Fs> Store<F> {
         raised.map_err(|error| errors::of_system(&error))
     }
 
+    /// Only the log can tell this to the users of Kafka's admin clients.
+    fn warn_of_codec(&self, topic: &str, overrides: &Overrides) {
+        if let Some(warning) = self.in_force(Some(overrides)).ignored_codec() {
+            log::warn!("topic={topic}: {warning}");
+        }
+    }
+
     /// TOPICS.
     pub(super) fn list_topics(&self) -> Response {
         let topics = self.topics.iter().map(|topic| self.topic_info(topic));

@@ -118,9 +118,10 @@ impl<F: Fs> Store<F> {
     fn check_backup_channel(&mut self, channel: BackupChannel, now: Duration) -> State {
         let root = &self.settings.data_dir;
         let is_requested = self.fs.is_locked(&root.join(channel.lock()));
+        let is_urgent = is_requested && self.is_retention_urgent();
         let has_space = || {
             let free = self.fs.free_bytes(root).unwrap_or(u64::MAX);
-            free > self.settings.min_free_bytes
+            free > self.settings.min_free_bytes && !is_urgent
         };
         let state = match *self.backup.state(channel) {
             State::Idle if is_requested && has_space() => {

@@ -63,6 +63,8 @@ pub(in crate::broker) struct Retention {
     requested: HashSet<(PartitionKey, Rules)>,
     /// Whether the broker's own limit comes after them.
     is_pass: bool,
+    /// Whether this pass seals segments whose first record has expired.
+    seals_expired: bool,
     total: total::TotalLimit,
     /// Segments and bytes that this pass took out.
     retired: (u64, u64),
@@ -143,6 +145,8 @@ impl<F: Fs> Store<F> {
         self.refresh_settings(now);
         let interval = self.in_force(None).time(Config::RetentionCheckIntervalMs);
         self.plan_scrub(now);
+        // A total limit that cannot be kept deletes every sealed segment, however new its records.
+        self.retention.seals_expired = self.total_limit_warning().is_none();
         let retention = &mut self.retention;
         retention.due = now.mono.saturating_add(interval);
         let keys = self.partitions.keys().into_iter();
@@ -154,8 +158,15 @@ impl<F: Fs> Store<F> {
 
     /// Applies a partition's own rules once.
     fn look_at(&mut self, key: PartitionKey, rules: Rules, now: Now) -> Look {
+        let seals_expired = self.retention.seals_expired;
         let look = self.retire(key, now, |log| match rules {
-            Rules::All => log.retire_due(now.wall_ms),
+            Rules::All => {
+                let retirement = log.retire_due(now.wall_ms)?;
+                if seals_expired && matches!(retirement, Retirement::Nothing) {
+                    log.seal_if_first_expired(now.wall_ms)?;
+                }
+                Ok(retirement)
+            }
             Rules::LogStart => log.retire_trimmed(now.wall_ms),
         });
         if look == Look::Nothing {
@@ -184,6 +195,7 @@ impl<F: Fs> Store<F> {
     fn end_pass(&mut self) {
         let retention = &mut self.retention;
         retention.is_pass = false;
+        retention.seals_expired = false;
         let (segments, bytes) = std::mem::take(&mut retention.retired);
         if segments > 0 {
             let left: u64 = self.partitions.iter().map(|p| p.log.bytes()).sum();
@@ -237,13 +249,23 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    /// `file.delete.delay.ms` of the partition's topic, or zero if appends need the space.
-    pub(in crate::broker) fn delete_delay(&self, key: PartitionKey) -> Duration {
+    /// Whether the next batch may not fit on the disk.
+    fn lacks_append_room(&self) -> bool {
         let needed = self
             .settings
             .min_free_bytes
             .saturating_add(APPEND_ROOM_BYTES);
-        if self.data_dir.free_bytes().is_ok_and(|free| free < needed) {
+        self.data_dir.free_bytes().is_ok_and(|free| free < needed)
+    }
+
+    /// Whether a trim or a new limit is waiting to free space that appends need.
+    pub(super) fn is_retention_urgent(&self) -> bool {
+        !self.retention.requested.is_empty() && self.lacks_append_room()
+    }
+
+    /// `file.delete.delay.ms` of the partition's topic, or zero if appends need the space.
+    pub(in crate::broker) fn delete_delay(&self, key: PartitionKey) -> Duration {
+        if self.lacks_append_room() || self.low_space().is_some() {
             return Duration::ZERO;
         }
         let overrides = self.topic_of(key).map(|topic| &topic.overrides);

@@ -228,6 +228,10 @@ impl<F: Fs> Store<F> {
             return self.reopen_log(key, clock.now());
         }
         if !partition.log.is_dirty() && !partition.log.has_failed() {
+            // A batch that rolls syncs itself.
+            if partition.log.recovery_point() > partition.log.high_watermark() {
+                self.note_moved(key, clock.mono());
+            }
             return;
         }
         let started = clock.mono();

@@ -21,6 +21,7 @@ pub(super) const RETRY: Duration = Duration::from_secs(1);
 struct Before {
     log_start: i64,
     durable: i64,
+    recovery_point: i64,
     high_watermark: i64,
     failed_until: Option<Until>,
 }
@@ -30,6 +31,7 @@ impl Before {
         Self {
             log_start: log.log_start_offset(),
             durable: log.durable_offset(),
+            recovery_point: log.recovery_point(),
             high_watermark: log.high_watermark(),
             failed_until: log.availability().until(),
         }
@@ -68,7 +70,8 @@ impl<F: Fs> Store<F> {
         let log = &mut self.partitions.get_mut(key)?.log;
         let before = Before::of(log);
         let result = operation(log);
-        let needs_checkpoint = log.durable_offset() > before.durable;
+        let needs_checkpoint =
+            log.durable_offset() > before.durable || log.recovery_point() > before.recovery_point;
         let concerns_readers = log.high_watermark() > before.high_watermark
             || log.log_start_offset() > before.log_start;
         let has_failed = log.availability().until() != before.failed_until;

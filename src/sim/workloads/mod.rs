@@ -16,6 +16,7 @@ mod rot;
 #[cfg(feature = "schemas")]
 mod schemas;
 mod security;
+mod segments;
 mod topics;
 mod transactions;
 

@@ -16,6 +16,8 @@ pub(crate) struct OldestSegment {
     pub(crate) expiry_ms: Option<i64>,
     /// For the active segment, the time from which a record starts a new one.
     pub(crate) roll_ms: Option<i64>,
+    /// The size at which the partition's active segment is sealed.
+    pub(crate) roll_bytes: u64,
     /// The rule by which the next pass deletes it.
     pub(crate) due: Option<Reason>,
     /// What suspends retention.
@@ -58,11 +60,14 @@ impl<F: Fs> Log<F> {
             hold.map(|_| "retention by time is on hold after a restore")
         };
         let bytes = self.bytes().saturating_sub(self.segments.bytes_in(..base));
+        let open_ms = self.config.early_seal_ms();
+        let open_ms = open_ms.unwrap_or(self.config.segment_ms_in_force());
         Ok(Some(OldestSegment {
             partition: self.partition,
             since_ms,
             expiry_ms: self.expiry(&facts),
-            roll_ms: is_active.then(|| since_ms.saturating_add(self.config.segment_ms_in_force())),
+            roll_ms: is_active.then(|| since_ms.saturating_add(open_ms)),
+            roll_bytes: self.active.size_limit,
             due: self.why_due_at_size(&facts, bytes, now_ms),
             obstacle,
             newer_bytes: bytes.saturating_sub(facts.bytes),

@@ -12,6 +12,9 @@ impl<F: Fs> Log<F> {
     /// A lower `segment.bytes`, if the active segment has more than twice `retention.bytes`.
     pub(crate) fn advised_segment_bytes(&self) -> Option<i64> {
         let config = &self.config;
+        if config.has_automatic_segments {
+            return None;
+        }
         // With a limit of 0, every pass deletes the active segment too.
         if config.keeps_all || !config.cleanup.deletes() || config.retention_bytes <= 0 {
             return None;
@@ -25,6 +28,9 @@ impl<F: Fs> Log<F> {
 
     /// A lower `segment.ms`, if newer records keep the first one of the active segment for more than twice `retention.ms`.
     pub(crate) fn advised_segment_ms(&self, now_ms: i64) -> Option<i64> {
+        if self.config.has_automatic_segments {
+            return None;
+        }
         let limit_ms = self.config.age_limit_ms();
         let advised = limit_ms.max(ADVISED_MS_MIN);
         let first_ms = self.active.now.first_timestamp?;

@@ -135,6 +135,7 @@ impl<F: Fs> Log<F> {
         }
         // A partition at rest may have nobody else who asks.
         self.note_rest()?;
+        self.unsynced.release_finished();
         if self.renames.is_leaving() {
             return self.go_on_retiring();
         }
@@ -156,7 +157,19 @@ impl<F: Fs> Log<F> {
             return self.retire(&facts, reason);
         }
         if self.must_seal_idle(now_ms) {
-            self.roll_now(now_ms)?;
+            self.write()?;
+            match self.roll_now(now_ms) {
+                // Deleting the last segment needs room for its successor first.
+                Err(error)
+                    if error.is_disk_full()
+                        && !self.is_read_only()
+                        && self.is_active_due(now_ms) =>
+                {
+                    self.context.checkpoints.remove_spare()?;
+                    self.roll_now(now_ms)?;
+                }
+                rolled => rolled?,
+            }
             // The new active segment is empty, and never idle.
             return self.retire_due(now_ms);
         }
@@ -239,6 +252,35 @@ impl<F: Fs> Log<F> {
             self.roll_now(now_ms)?;
         }
         Ok(())
+    }
+
+    /// Seals an automatic segment whose first record has expired, so that new records stop keeping
+    /// it. That makes nothing due: a sealed segment is judged by the same size and newest record.
+    pub(crate) fn seal_if_first_expired(&mut self, now_ms: i64) -> Result<(), Error> {
+        // An older segment would keep this one anyway. Without that condition, a producer with
+        // a slow clock would cause a roll in every pass.
+        if let Some(limit_ms) = self.config.early_seal_ms()
+            && self.segments.is_empty()
+            && let Some(first_ms) = self.active.now.first_timestamp
+            && first_ms != NO_TIMESTAMP
+            && self.context.age_ms(first_ms, now_ms, limit_ms) > limit_ms
+            && self.hold_left_ms(now_ms).is_none()
+        {
+            self.seal(now_ms)?;
+        }
+        Ok(())
+    }
+
+    /// The size of the segments that a trim to `offset` would delete now.
+    pub(crate) fn bytes_freed_by_trim(&self, offset: i64) -> u64 {
+        let end = offset.min(self.last_stable_offset());
+        if self.is_read_only() {
+            0
+        } else if end >= self.high_watermark() {
+            self.segments.bytes() + self.sealable_bytes()
+        } else {
+            self.segments.bytes_in(..self.floor_base(end))
+        }
     }
 
     fn roll_now(&mut self, now_ms: i64) -> Result<(), Error> {
@@ -401,11 +443,13 @@ impl<F: Fs> Log<F> {
             return false;
         }
         let idle_ms = now_ms.saturating_sub(active.last_append_ms);
-        let facts = self.active_facts();
-        let is_due = self.segments.is_empty()
+        idle_ms >= self.config.segment_ms_in_force() || self.is_active_due(now_ms)
+    }
+
+    fn is_active_due(&self, now_ms: i64) -> bool {
+        self.segments.is_empty()
             && self.last_stable_offset() == self.marks.next()
-            && self.why_due(&facts, now_ms).is_some();
-        idle_ms >= self.config.segment_ms_in_force() || is_due
+            && self.why_due(&self.active_facts(), now_ms).is_some()
     }
 
     /// Begins to take a segment out.
@@ -445,6 +489,7 @@ impl<F: Fs> Log<F> {
         let next_base = self.sealed_end(base);
         self.raise_log_start(next_base, reason);
         let Forgotten { bytes, in_use, .. } = self.forget_segment(base);
+        self.update_size_limit();
         self.producers.transactions.raise_floor(next_base);
         log::info!(
             "{} retired: segment={base} bytes={bytes} earliest={} reason=\"{reason}\"",

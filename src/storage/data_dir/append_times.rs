@@ -165,14 +165,19 @@ impl AppendTimes {
         lines.collect::<String>()
     }
 
+    /// [`Self::text`] for a caller that replaces the file.
+    pub(in crate::storage) fn take_text(&self) -> String {
+        self.deferred.set(0);
+        self.text()
+    }
+
     /// Replaces the file.
     pub(in crate::storage) fn write<F: Fs>(
         &self,
         checkpoints: &Checkpoints<F>,
         dir: &Path,
     ) -> Result<(), Error> {
-        self.deferred.set(0);
-        checkpoints.replace_text(&dir.join(APPEND_TIMES), &self.text())
+        checkpoints.replace_text(&dir.join(APPEND_TIMES), &self.take_text())
     }
 }
 

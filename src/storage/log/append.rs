@@ -155,8 +155,7 @@ impl<F: Fs> Log<F> {
         let (first, last) = offsets.into_inner();
         let sum = u32::try_from(total).unwrap_or(u32::MAX);
         let rows_max = total / u64::from(self.config.index_interval_bytes.max(1)) + 2;
-        let is_within =
-            first == last || self.active.now.bytes + total <= u64::from(self.config.segment_bytes);
+        let is_within = first == last || self.active.now.bytes + total <= self.active.size_limit;
         Ok(is_within
             && !self.active.must_roll_for(last, latest, sum, &self.config)
             && self.active.has_room_for_rows(rows_max))

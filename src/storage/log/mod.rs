@@ -19,6 +19,7 @@ pub(super) mod renames;
 pub(super) mod residency;
 mod roll;
 pub(super) mod segments;
+pub(super) mod sizing;
 pub(super) mod snapshots;
 pub(super) mod sync;
 pub(super) mod torn_end;
@@ -118,6 +119,7 @@ impl<F: Fs> Log<F> {
                 .note_lowered_limit(old_limit_ms, self.marks.next());
         }
         self.config = config;
+        self.update_size_limit();
         self.health.forgive_damage();
     }
 
@@ -408,6 +410,7 @@ impl<F: Fs> Log<F> {
             self.sync_indexes(&self.active);
         }
         self.sync_journaled()?;
+        self.unsynced.wait_for_times();
         if self.segments.append_times().has_deferred() {
             self.write_append_times();
         }

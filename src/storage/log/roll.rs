@@ -9,12 +9,16 @@ use crate::fs::{Fs, OpenMode};
 
 use super::Log;
 use super::marks::Mark;
+use super::sync::IndexSyncs;
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::{Active, Extent};
 use crate::storage::{Error, FsyncPolicy};
 
 /// So many sealed segments may wait for their sync; a further roll syncs the oldest itself.
 const UNSYNCED_SEGMENTS_MAX: usize = 4;
+
+/// The same for automatic segments, of which this many hold about as much as four full ones.
+const UNSYNCED_AUTOMATIC_SEGMENTS_MAX: usize = 32;
 
 /// The state of the log before a batch that rolls, to return to if it fails.
 #[derive(Debug)]
@@ -52,17 +56,7 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         let path = segment_file(&self.dir, base, "log");
-        // The journal is replayed into the last segment only.
-        self.sync_journaled()?;
-        if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
-            self.sync_active()?;
-        }
-        // A power cut must not leave a gap where a transaction's records or marker were, or the record that reserves a schema's id.
-        if self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction()
-            || self.topic == crate::api::SCHEMAS_TOPIC
-        {
-            self.sync_written()?;
-        }
+        self.sync_before_roll()?;
         self.create_txn_index()?;
         // Nothing is changed yet if a file at rest cannot be opened.
         let opened = self.active.hold_open().map_err(Error::io("open", &path))?;
@@ -70,8 +64,11 @@ impl<F: Fs> Log<F> {
             .active
             .seal()
             .map_err(Error::io("seal", &path))
-            .and_then(|checksum| Ok((self.create_segment(now_ms)?, checksum)));
-        let (mut active, checksum) = match created {
+            .and_then(|checksum| {
+                let index_syncs = self.spawn_index_syncs();
+                Ok((self.create_segment(now_ms)?, checksum, index_syncs))
+            });
+        let (mut active, checksum, index_syncs) = match created {
             Ok(created) => created,
             Err(error) => {
                 if let Err(error) = self.active.cut_back(extent, &self.config) {
@@ -80,6 +77,7 @@ impl<F: Fs> Log<F> {
                 return Err(error);
             }
         };
+        let failed_indexes = index_syncs.map(IndexSyncs::wait);
         drop(opened);
         std::mem::swap(&mut self.active, &mut active);
         log::info!(
@@ -92,9 +90,13 @@ impl<F: Fs> Log<F> {
             .insert(base, extent.bytes, active.last_append_ms);
         let times = self.segments.append_times();
         times.set_index_checksum(base, (extent.bytes, checksum));
+        self.update_size_limit();
         self.marks.note_written(next_base, 0);
         if self.context.fsync == FsyncPolicy::Always {
-            self.sync_sealed_indexes(&active);
+            match failed_indexes {
+                Some(failed) => self.drop_failed_indexes(base, failed),
+                None => self.sync_sealed_indexes(&active),
+            }
             self.marks.note_durable();
         } else {
             self.unsynced.push(active, next_base);
@@ -108,23 +110,45 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
+    fn sync_before_roll(&mut self) -> Result<(), Error> {
+        if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
+            self.sync_active()?;
+        }
+        // The journal is replayed into the last segment only.
+        self.sync_journaled()?;
+        // A power cut must not leave a gap where a transaction's records or marker were, or the record that reserves a schema's id.
+        if self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction()
+            || self.topic == crate::api::SCHEMAS_TOPIC
+        {
+            self.sync_written()?;
+        }
+        Ok(())
+    }
+
     /// Writes down rolls: the times of last appends and the recovery point. A failure is no harm: both may lag behind. Where rolls sync
     /// nothing, [`Log::background`] does this, unless too many segments wait.
     pub(in crate::storage) fn after_rolls(&mut self) {
         self.take_producers();
         self.store_producers();
+        let unsynced_max = if self.config.has_automatic_segments {
+            UNSYNCED_AUTOMATIC_SEGMENTS_MAX
+        } else {
+            UNSYNCED_SEGMENTS_MAX
+        };
         if self.context.fsync == FsyncPolicy::Always {
             self.write_append_times_if_due();
             self.raise_recovery_point();
             let checkpoints = &self.context.checkpoints;
             // Not in the middle of a start: what other logs have changed may not be durable yet.
+            // Automatic segments roll often, so they leave this to the broker's next checkpoint.
             if !self.context.syncs_at_once()
+                && !self.config.has_automatic_segments
                 && let Err(error) =
                     checkpoints.write_recovery_point_if_due(self.last_sealed_bytes())
             {
                 log::warn!("{error}");
             }
-        } else if self.unsynced.segments.len() > UNSYNCED_SEGMENTS_MAX
+        } else if self.unsynced.segments.len() > unsynced_max
             && let Err(error) = self.sync_oldest()
         {
             log::error!("{}: {error}", self.label());
@@ -227,6 +251,7 @@ impl<F: Fs> Log<F> {
         )?;
         self.active.must_roll = savepoint.must_roll;
         self.segments.reopen(savepoint.base);
+        self.update_size_limit();
         Ok(())
     }
 }

@@ -13,11 +13,11 @@ use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 
 use super::Log;
-use crate::storage::Error;
 use crate::storage::data_dir::replace_whole;
 use crate::storage::names::{APPEND_TIMES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
+use crate::storage::{Error, FsyncPolicy};
 
 /// A sealed segment whose bytes were not synced at the roll. It keeps the files that wrote them: only there a failed writeback is
 /// reported.
@@ -44,6 +44,20 @@ enum Syncing {
 /// Suffixes of indexes whose sync failed, and why.
 type FailedIndexes = Vec<(&'static str, io::Error)>;
 
+/// The running syncs of a segment's two indexes, by suffix.
+pub(super) struct IndexSyncs([(&'static str, FileSyncs); 2]);
+
+type FileSyncs = Task<Vec<io::Result<()>>>;
+
+impl IndexSyncs {
+    pub(super) fn wait(self) -> FailedIndexes {
+        self.0
+            .into_iter()
+            .filter_map(|(suffix, task)| Some((suffix, task.wait().pop()?.err()?)))
+            .collect()
+    }
+}
+
 /// What waits for a sync, and the sync that is under way.
 #[derive(Debug)]
 pub(in crate::storage) struct Unsynced<F: Fs> {
@@ -52,6 +66,8 @@ pub(in crate::storage) struct Unsynced<F: Fs> {
     /// How many new segments have names that a power cut may take.
     names: usize,
     syncing: Option<Syncing>,
+    /// A background write of `append-times`.
+    times: Option<Task<()>>,
 }
 
 impl<F: Fs> Default for Unsynced<F> {
@@ -60,6 +76,7 @@ impl<F: Fs> Default for Unsynced<F> {
             segments: VecDeque::new(),
             names: 0,
             syncing: None,
+            times: None,
         }
     }
 }
@@ -91,6 +108,17 @@ impl<F: Fs> Unsynced<F> {
     pub(in crate::storage) fn give_up(&mut self) {
         self.syncing = None;
         self.segments.clear();
+    }
+
+    pub(super) fn wait_for_times(&mut self) {
+        if let Some(write) = self.times.take() {
+            write.wait();
+        }
+    }
+
+    /// Releases the thread that has written `append-times`.
+    pub(in crate::storage) fn release_finished(&mut self) {
+        self.times.take_if(Task::is_over);
     }
 
     /// Does not wait for the sync of a segment: the log is being deleted.
@@ -126,9 +154,10 @@ impl<F: Fs> Log<F> {
     }
 
     /// Begins the next sync, if one is needed.
-    fn begin_sync(&self) -> Option<Syncing> {
+    fn begin_sync(&mut self) -> Option<Syncing> {
         let (fs, dir) = (&self.context.fs, self.dir.clone());
         if self.unsynced.names > 0 {
+            self.unsynced.wait_for_times();
             let times = self.segments.append_times().text();
             let work = fs.spawn(move |fs| sync_names(fs, &dir, &times));
             return Some(Syncing::Names(self.unsynced.names, work));
@@ -218,10 +247,7 @@ impl<F: Fs> Log<F> {
             return Ok(());
         };
         self.synced(segment.files.log.confirm_sync())?;
-        for (suffix, error) in failed {
-            self.health.unindexed.insert(base);
-            self.drop_index(&segment_file(&self.dir, base, suffix), &error);
-        }
+        self.drop_failed_indexes(base, failed);
         self.note_durable_below(segment.next_base);
         Ok(())
     }
@@ -242,6 +268,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// What that work met; the partition may be read-only then.
     pub fn wait_for_names(&mut self) -> Result<(), Error> {
+        self.unsynced.wait_for_times();
         self.finish_names_sync()?;
         self.renames.wait_for_leaving();
         self.snapshots.wait();
@@ -273,9 +300,18 @@ impl<F: Fs> Log<F> {
     }
 
     /// Writes `append-times` after a roll, unless that would cost much more than the roll.
-    pub(super) fn write_append_times_if_due(&self) {
+    pub(super) fn write_append_times_if_due(&mut self) {
         let times = self.segments.append_times();
-        if times.count_roll(self.last_sealed_bytes()) {
+        if !times.count_roll(self.last_sealed_bytes()) {
+            return;
+        }
+        // An earlier write must not overtake this one.
+        self.unsynced.wait_for_times();
+        if self.config.has_automatic_segments {
+            let (dir, text) = (self.dir.clone(), times.take_text());
+            let write = move |fs: &F| write_times(fs, &dir, &text);
+            self.unsynced.times = Some(self.context.fs.spawn(write));
+        } else {
             self.write_append_times();
         }
     }
@@ -317,6 +353,27 @@ impl<F: Fs> Log<F> {
         }
     }
 
+    /// Under `always`, starts to sync the indexes of an automatic segment that is being sealed, so
+    /// that the roll waits only once for them and the directory.
+    pub(super) fn spawn_index_syncs(&self) -> Option<IndexSyncs> {
+        if self.context.fsync != FsyncPolicy::Always || !self.config.has_automatic_segments {
+            return None;
+        }
+        let syncs = [
+            ("index", self.active.index.background_sync()?),
+            ("timeindex", self.active.time.background_sync()?),
+        ];
+        let spawn = |(suffix, sync)| (suffix, self.context.fs.spawn_syncs(vec![sync]));
+        Some(IndexSyncs(syncs.map(spawn)))
+    }
+
+    pub(super) fn drop_failed_indexes(&mut self, base: i64, failed: FailedIndexes) {
+        for (suffix, error) in failed {
+            self.health.unindexed.insert(base);
+            self.drop_index(&segment_file(&self.dir, base, suffix), &error);
+        }
+    }
+
     pub(super) fn sync_sealed_indexes(&mut self, segment: &Active<F>) {
         if !self.sync_indexes(segment) {
             self.health.unindexed.insert(segment.base);
@@ -350,13 +407,18 @@ impl<F: Fs> Log<F> {
 /// Syncs new names, and writes the times of last appends.
 fn sync_names<F: Fs>(fs: &F, dir: &Path, times: &str) -> Result<(), Error> {
     fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
+    write_times(fs, dir, times);
+    Ok(())
+}
+
+/// Writes `append-times` from another thread.
+fn write_times<F: Fs>(fs: &F, dir: &Path, times: &str) {
     // The loop may be using `tmp`.
     let tmp = segment_file(dir, 0, "times.cleaned");
     // A failure is no harm: the file may lag behind.
     if let Err(error) = replace_whole(fs, &tmp, &dir.join(APPEND_TIMES), times) {
         log::warn!("{error}");
     }
-    Ok(())
 }
 
 /// Syncs the indexes that a sealed segment has; fails only without a free descriptor. A new descriptor may miss a failed write, but an

@@ -2,6 +2,7 @@
 
 use crate::api::CrcMode;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::compression::Codec;
 use crate::format::{EntryHead, Layout};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
@@ -21,6 +22,7 @@ pub(crate) struct BatchOrigin {
     pub(crate) is_idempotent: bool,
     pub(crate) is_transactional: bool,
     pub(crate) is_aborted: bool,
+    pub(crate) codec: Codec,
 }
 
 impl<F: Fs> Log<F> {
@@ -35,6 +37,9 @@ impl<F: Fs> Log<F> {
             last_offset,
             is_idempotent: head.is_some_and(|head| head.producer_id >= 0),
             is_transactional,
+            codec: head
+                .and_then(|head| head.attributes.codec().ok())
+                .unwrap_or(Codec::None),
             is_aborted: is_transactional && self.record_state(offset)?.0 == Some("aborted"),
         })
     }

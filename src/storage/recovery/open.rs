@@ -359,6 +359,7 @@ impl<'o, F: Fs> Opening<'o, F> {
             last_append_ms: self.now_ms,
             created_ms: self.now_ms,
             must_roll: false,
+            size_limit: self.config.segment_bytes.into(),
             writeback_from: 0,
         };
         Ok(Last::intact(active, floor))
@@ -405,7 +406,9 @@ impl<'o, F: Fs> Opening<'o, F> {
             }
             log::error!("{} refuses appends: {error}", self.label());
         }
-        self.finish(context, listing, last, floor)
+        let (mut log, report) = self.finish(context, listing, last, floor)?;
+        log.update_size_limit();
+        Ok((log, report))
     }
 }
 

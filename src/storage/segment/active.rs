@@ -63,6 +63,8 @@ pub(in crate::storage) struct Active<F: Fs> {
     pub(in crate::storage) created_ms: i64,
     /// The next append rolls, whatever the rules say: nothing may follow damage, or a gap in an index.
     pub(in crate::storage) must_roll: bool,
+    /// It is sealed before it would exceed this many bytes.
+    pub(in crate::storage) size_limit: u64,
     /// Writeback was requested up to here, bytes.
     pub(in crate::storage) writeback_from: u64,
 }
@@ -126,6 +128,7 @@ impl<F: Fs> Active<F> {
             last_append_ms,
             created_ms: last_append_ms,
             must_roll: false,
+            size_limit: config.segment_bytes.into(),
             writeback_from: extent.bytes,
         })
     }
@@ -299,7 +302,7 @@ impl<F: Fs> Active<F> {
         }
         let is_old = |first: i64| timestamp.saturating_sub(first) >= config.segment_ms_in_force();
         self.is_ending(config)
-            || self.now.bytes + u64::from(bytes) > u64::from(config.segment_bytes)
+            || self.now.bytes + u64::from(bytes) > self.size_limit
             || self.now.first_timestamp.is_some_and(is_old)
             || self.is_beyond_range(offset)
     }
@@ -333,7 +336,7 @@ impl<F: Fs> Active<F> {
         let last = self.index.last().filter(|_| !is_ending)?;
         Some(Window {
             row_due: u64::from(last.position) + u64::from(config.index_interval_bytes).max(1),
-            end: u64::from(config.segment_bytes),
+            end: self.size_limit,
             offset_max: self
                 .base
                 .saturating_add(i64::from(i32::MAX))

@@ -11,7 +11,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-use crate::fs::{File, Fs, Map, OpenMode, ReadAt, is_no_file, is_read_only};
+use crate::fs::{File, FileSync, Fs, Map, OpenMode, ReadAt, is_no_file, is_read_only};
 
 use super::open_files::{Content, OpenFiles, SegmentFile};
 
@@ -287,6 +287,11 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
     /// fdatasync.
     pub(in crate::storage) fn sync(&self) -> io::Result<()> {
         self.file.as_ref().map_or(Ok(()), SegmentFile::sync_data)
+    }
+
+    /// [`Self::sync`] for another thread. The caller keeps the result of [`Self::hold_open`].
+    pub(in crate::storage) fn background_sync(&self) -> Option<FileSync<F::File>> {
+        Some(self.file.as_ref()?.background_sync(Vec::new()))
     }
 
     /// The number of rows for which `is_before` holds (they are the first ones), and how many rows were looked at.

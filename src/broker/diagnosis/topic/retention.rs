@@ -17,7 +17,7 @@ use crate::broker::warnings::format_bytes;
 use crate::fs::Fs;
 use crate::storage::cleanup::lifetime::OldestSegment;
 use crate::storage::cleanup::retention::Reason;
-use crate::storage::{Log, LogConfig};
+use crate::storage::{Log, LogConfig, LogSettings};
 
 /// Clocks that differ by less are not worth a remark.
 const CLOCK_SKEW_MS: i64 = 60_000;
@@ -48,6 +48,7 @@ pub(super) fn findings<F: Fs>(
         oldest(case, store),
         overdue(case, store, config),
         ignored_setting(case, store, config),
+        ignored_codec(case, store),
     ];
     found.into_iter().flatten().collect()
 }
@@ -286,10 +287,7 @@ fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
         ),
         _ => (
             "only whole segments are deleted",
-            format!(
-                "Lower {setting}: a segment stays active until {}.",
-                roll_limits(config)
-            ),
+            segment_advice(case, store, &oldest, setting),
         ),
     };
     // Retention that works also exceeds its limits between two deletions.
@@ -307,6 +305,21 @@ fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
             .advise(&advice)
             .brief(rank, &words)
     })
+}
+
+fn segment_advice<F: Fs>(
+    case: &Case<'_>,
+    store: &Store<F>,
+    oldest: &OldestSegment,
+    setting: &str,
+) -> String {
+    let config = store.in_force(Some(&case.topic.overrides)).log_settings();
+    let end = segment_end(oldest, &config);
+    if config.has_automatic_segments {
+        format!("Wait: a segment stays active until {end}. For a tighter limit, set {setting}.")
+    } else {
+        format!("Lower {setting}: a segment stays active until {end}.")
+    }
 }
 
 /// A setting of the topic itself that its cleanup policy does not use.
@@ -350,6 +363,28 @@ fn ignored_setting<F: Fs>(
     )
 }
 
+/// A producer that compresses may still send its smallest batches as they are, so the majority of
+/// the sample decides.
+fn ignored_codec<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
+    let warning = store
+        .in_force(Some(&case.topic.overrides))
+        .ignored_codec()?;
+    let uncompressed = case.sample.uncompressed;
+    (uncompressed > case.sample.records / 2).then(|| {
+        let text = format!(
+            "{} arrived without compression.",
+            case.of_sample(uncompressed)
+        );
+        Lifetime
+            .fact("ignored_setting", text)
+            .advise(&format!("The topic's {warning}."))
+            .brief(
+                Rank::Note,
+                "is stored uncompressed, because the broker ignores compression.type",
+            )
+    })
+}
+
 impl<F: Fs> Store<F> {
     /// When the records of this segment go, and which settings decide that.
     pub(in crate::broker) fn describe_lifetime(
@@ -359,9 +394,10 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> String {
         let in_force = self.in_force(Some(&topic.overrides));
-        let config = in_force.log_config();
+        let config = in_force.log_settings();
         let subject = format!("The oldest record of {}/{}", topic.name, oldest.partition);
-        let interval = duration_in_words(in_force.value(Config::RetentionCheckIntervalMs));
+        let check_ms = in_force.value(Config::RetentionCheckIntervalMs);
+        let interval = duration_in_words(check_ms);
         let mut sentences = Vec::new();
         if config.keeps_all {
             return "Nothing is deleted, because some settings of the topic cannot be read."
@@ -389,7 +425,7 @@ impl<F: Fs> Store<F> {
         } else {
             sentences.push(format!(
                 "{subject} {}",
-                by_time(oldest, &config, now.wall_ms)
+                by_time(oldest, &config, now.wall_ms, check_ms)
             ));
             sentences.extend(by_size(oldest, &config));
             sentences.push(format!(
@@ -407,13 +443,18 @@ impl<F: Fs> Store<F> {
 }
 
 /// The rest of a sentence about the oldest record.
-fn by_time(oldest: &OldestSegment, config: &LogConfig, now_ms: i64) -> String {
+fn by_time(oldest: &OldestSegment, config: &LogSettings, now_ms: i64, check_ms: i64) -> String {
     let Some(expiry_ms) = oldest.expiry_ms else {
         return "does not expire by time.".to_owned();
     };
     let until = |at_ms: i64| duration_in_words(at_ms.saturating_sub(now_ms));
     let (soonest, retention) = (until(expiry_ms), duration_in_words(config.retention_ms));
-    let Some(roll_ms) = oldest.roll_ms.filter(|at_ms| *at_ms > now_ms) else {
+    let roll_ms = oldest.roll_ms.map(|at_ms| match config.early_seal_ms() {
+        // It takes records until the following retention check.
+        Some(_) => at_ms.max(now_ms).saturating_add(check_ms),
+        None => at_ms,
+    });
+    let Some(roll_ms) = roll_ms.filter(|at_ms| *at_ms > now_ms) else {
         return format!(
             "expires in {soonest}, when the newest record of its segment is older than retention.ms ({retention})."
         );
@@ -421,18 +462,33 @@ fn by_time(oldest: &OldestSegment, config: &LogConfig, now_ms: i64) -> String {
     format!(
         "expires in up to {} if writes continue, or in {soonest} if they stop. It is in the active segment, which takes records until {}, and retention.ms ({retention}) counts from a segment's newest record.",
         until(roll_ms.saturating_add(config.retention_ms)),
-        roll_limits(config)
+        segment_end(oldest, config)
     )
 }
 
 fn by_size(oldest: &OldestSegment, config: &LogConfig) -> Option<String> {
     let limit = u64::try_from(config.retention_bytes).ok()?;
     Some(format!(
-        "retention.bytes ({}) applies to each partition, and deletes only whole segments of up to segment.bytes ({}): this one goes when the newer ones reach that limit, and they hold {}.",
+        "retention.bytes ({}) applies to each partition, and deletes only whole segments, which now grow to {}: this one goes when the newer ones reach that limit, and they hold {}.",
         format_bytes(limit),
-        format_bytes(config.segment_bytes.into()),
+        format_bytes(oldest.roll_bytes),
         format_bytes(oldest.newer_bytes)
     ))
+}
+
+/// What ends the active segment of a partition.
+fn segment_end(oldest: &OldestSegment, config: &LogSettings) -> String {
+    if !config.has_automatic_segments {
+        return roll_limits(config);
+    }
+    let by_time = match config.early_seal_ms() {
+        Some(_) => "a retention check finds its first record expired".to_owned(),
+        None => format!(
+            "segment.ms ({}) is reached",
+            duration_in_words(config.segment_ms)
+        ),
+    };
+    format!("it holds {} or {by_time}", format_bytes(oldest.roll_bytes))
 }
 
 /// The settings that end the active segment.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::partitioners::KeyHashes;
 use crate::api::{CrcMode, in_quotes};
 use crate::broker::hash::hash;
+use crate::format::compression::Codec;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records, StoredRecord, is_in_1970};
 use crate::storage::{BatchOrigin, Error, Log, ReadLimits};
@@ -50,6 +51,7 @@ pub(super) struct Sample {
     pub(super) records: u64,
     pub(super) aborted: u64,
     pub(super) transactional: u64,
+    pub(super) uncompressed: u64,
     pub(super) keyless: u64,
     pub(super) tombstones: u64,
     /// Values that are empty or the text `null`.
@@ -113,6 +115,7 @@ impl Sample {
         let timestamp = record.timestamp;
         self.records += 1;
         self.transactional += u64::from(batch.is_transactional);
+        self.uncompressed += u64::from(batch.codec == Codec::None);
         self.false_tombstones += u64::from(matches!(record.value, Some(b"" | b"null")));
         self.in_1970 += u64::from(is_in_1970(timestamp));
         let (low, high) = self.times.unwrap_or((timestamp, timestamp));

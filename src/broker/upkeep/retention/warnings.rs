@@ -60,9 +60,14 @@ impl<F: Fs> Store<F> {
             let options: Vec<_> = by_size.into_iter().chain(by_time).collect();
             (!options.is_empty()).then(|| options.join(" "))
         })?;
+        // On a full disk, these commands would look like a remedy, but they free nothing now.
+        let advice = match self.low_space() {
+            Some(_) => "Free disk space first".to_owned(),
+            None => format!("To start new segments sooner, run {commands}"),
+        };
         Some(format!(
             "the active segments of {topics} keep far more than retention.bytes or retention.ms allows, because retention deletes only whole segments. \
-             To start new segments sooner, run {commands}"
+             {advice}"
         ))
     }
 

@@ -23,6 +23,10 @@ enum Action {
     Rewind,
 }
 
+fn has_automatic_segments() -> bool {
+    crate::storage::SMALLEST_SEGMENT.get().is_some()
+}
+
 pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str, auto_creates: bool) {
     let mut actions = vec![
         Action::Delete,
@@ -38,6 +42,9 @@ pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str, auto_creates: bo
     // A producer would recreate the topic without anybody knowing.
     actions.retain(|action| !auto_creates || !matches!(action, Action::Delete));
     actions.push(Action::Sync);
+    if has_automatic_segments() {
+        actions.extend([Rule::RetentionMs, Rule::RetentionBytes].map(Action::Toggle));
+    }
     let slot = Rc::clone(slot);
     sim.spawn("admin", async move |sim| {
         let mut may_exist = false;
@@ -75,10 +82,17 @@ async fn create_by_producing(sim: &Sim, name: &'static str) -> Topic {
 /// Creates an empty topic. What a failed creation or deletion may have left is deleted first.
 async fn create(sim: &Sim, name: &'static str, mut may_exist: bool) -> Topic {
     let partitions = sim.pick(&[1, 2, 2, 3, 3, super::PARTITIONS_MAX]);
+    let segments = if has_automatic_segments() {
+        String::new()
+    } else {
+        format!(
+            " segment.bytes={} segment.ms={}",
+            sim.pick(&[600, 2000, 20_000]),
+            sim.pick(&[500, 3_600_000])
+        )
+    };
     let request = format!(
-        "CREATE {name} partitions={partitions} segment.bytes={} segment.ms={} min.cleanable.dirty.ratio=0.01 delete.retention.ms=500",
-        sim.pick(&[600, 2000, 20_000]),
-        sim.pick(&[500, 3_600_000]),
+        "CREATE {name} partitions={partitions}{segments} min.cleanable.dirty.ratio=0.01 delete.retention.ms=500"
     );
     sim.retry("admin", async |client| {
         sim.invite_fault();

@@ -1,0 +1,129 @@
+//! The warning about a full disk. It names only commands that would free space now.
+
+use std::cmp::Reverse;
+
+use super::registry::{Topic, is_internal};
+use super::state_topics::is_state_topic;
+use super::store::Store;
+use super::warnings::format_bytes;
+use crate::api::counted;
+use crate::auth::shell_command;
+use crate::fs::Fs;
+use crate::ordered::SharedSort;
+use crate::storage::Log;
+
+/// The disk is nearly full when less than this fraction of it is left for appends.
+const LOW_SPACE_DIVISOR: u64 = 10;
+
+/// With this much left, even a large disk is not nearly full.
+const LOW_SPACE_BYTES_MAX: u64 = 20 << 30;
+
+/// The number of topics that the warning names.
+const LARGEST_TOPICS: usize = 3;
+
+/// A trim is advised only if it frees more than this fraction of its topic.
+const USEFUL_TRIM_DIVISOR: u64 = 4;
+
+impl<F: Fs> Store<F> {
+    /// The free and total bytes of the disk, if it is full or nearly full.
+    pub(super) fn low_space(&self) -> Option<(u64, u64)> {
+        let total = self.fs.total_bytes(&self.settings.data_dir)?;
+        let free = self.data_dir.free_bytes().ok()?;
+        let enough = (total / LOW_SPACE_DIVISOR).min(LOW_SPACE_BYTES_MAX);
+        (free.saturating_sub(self.settings.min_free_bytes) < enough).then_some((free, total))
+    }
+
+    pub(super) fn disk_space_warning(&self) -> Option<String> {
+        let (free, total) = self.low_space()?;
+        let min_free = self.settings.min_free_bytes;
+        let limit = match min_free {
+            0 => String::new(),
+            _ => format!(", and --min-free-bytes is {}", format_bytes(min_free)),
+        };
+        let state = if free > min_free {
+            "nearly full"
+        } else {
+            "full"
+        };
+        Some(format!(
+            "the disk is {state}: {} of {} is free{limit}. {}",
+            format_bytes(free),
+            format_bytes(total),
+            self.disk_space_advice()
+        ))
+    }
+
+    fn disk_space_advice(&self) -> String {
+        let mut sizes = Vec::new();
+        for topic in self.topics.iter() {
+            let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
+            if bytes > 0 {
+                sizes.push((bytes, topic));
+            }
+        }
+        if sizes.is_empty() {
+            return "The topics are empty, so delete other files or add space".to_owned();
+        }
+        sizes.order_by_key(|&(bytes, _)| Reverse(bytes));
+        let total = format_bytes(sizes.iter().map(|&(bytes, _)| bytes).sum());
+        sizes.truncate(LARGEST_TOPICS);
+        let names: Vec<_> = sizes
+            .iter()
+            .map(|&(bytes, topic)| format!("{} ({})", topic.name, format_bytes(bytes)))
+            .collect();
+        let remedy = sizes
+            .iter()
+            .find(|(_, topic)| !is_internal(&topic.name) && !is_state_topic(topic.name.as_bytes()))
+            .map(|&(bytes, topic)| format!(". {}", self.space_remedy(topic, bytes)));
+        format!(
+            "Topics use {total}; the largest: {}. Add space or delete other files{}",
+            names.join(", "),
+            remedy.unwrap_or_default()
+        )
+    }
+
+    /// How to free the space of a topic that has `bytes`, and what that deletes.
+    fn space_remedy(&self, topic: &Topic, bytes: u64) -> String {
+        let logs = || self.logs_of(topic);
+        let command = |words: &str| {
+            shell_command(
+                &format!("mini-broker topics {words}"),
+                topic.name.as_bytes(),
+            )
+        };
+        let trim = |kept: u64, before: &str, effect: &str| {
+            let start = |log: &Log<F>| log.high_watermark().saturating_sub_unsigned(kept);
+            let freed: u64 = logs().map(|log| log.bytes_freed_by_trim(start(log))).sum();
+            let command = command(&format!("trim --before {before}"));
+            (freed > bytes / USEFUL_TRIM_DIVISOR).then(|| {
+                format!(
+                    "`{command}` frees {} and deletes {effect}",
+                    format_bytes(freed)
+                )
+            })
+        };
+        let mut remedies = Vec::new();
+        // In a compacted topic, the oldest records are current values too.
+        if let Some(kept @ 1..) = logs().map(|log| log.record_count() / 2).max()
+            && !logs().any(|log| log.config().cleanup.compacts())
+        {
+            let effect = format!(
+                "all but the last {} of each partition",
+                counted(kept, "record")
+            );
+            remedies.extend(trim(kept, &format!("-{kept}"), &effect));
+        }
+        remedies.extend(trim(0, "latest", "all records of the topic"));
+        if remedies.is_empty() {
+            return format!(
+                "An open transaction or a read-only partition keeps a trim of {} from freeing \
+                 space; see `mini-broker transactions list`. `{}` frees {} and deletes the topic \
+                 with all its records",
+                topic.name,
+                command("delete"),
+                format_bytes(bytes)
+            );
+        }
+        format!("Or give up records, read or not: {}", remedies.join("; "))
+    }
+}
