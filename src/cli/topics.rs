@@ -3,12 +3,14 @@
 #![forbid(unsafe_code)]
 
 mod explain;
+mod space;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
 
 use crate::api::{ErrorCode, OffsetSpec, counted};
+use crate::broker::configs::ignored_codec;
 use crate::broker::state_topics::is_state_topic;
 use crate::client::ConfigSource;
 
@@ -131,6 +133,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             let mut admin = args.connect.admin()?;
             let created = admin.create(&args.topic, args.partitions, &borrowed(&args.config));
             ignore_if(args.if_not_exists, ErrorCode::TopicExists, created)?;
+            warn_of_codec(&args.config);
         }
         Action::Alter(args) if args.dry_run => preview(args)?,
         Action::Alter(args) => alter(args)?,
@@ -160,6 +163,15 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
+fn warn_of_codec(config: &[(String, String)]) {
+    if let Some(warning) = config
+        .iter()
+        .find_map(|(name, value)| ignored_codec(name, value))
+    {
+        log::warn!("{warning}");
+    }
+}
+
 fn preview(args: &Alter) -> Result<(), Failure> {
     let mut admin = args.connect.admin()?;
     let effects = match admin.preview_alter(&args.topic, &borrowed(&args.config)) {
@@ -170,6 +182,7 @@ fn preview(args: &Alter) -> Result<(), Failure> {
         }
         result => result?,
     };
+    warn_of_codec(&args.config);
     let mut out = effects.join(&b'\n');
     out.push(b'\n');
     online::print_out(&out)
@@ -194,6 +207,7 @@ fn alter(args: &Alter) -> Result<(), Failure> {
         }
     }
     admin.alter(topic, &borrowed(config))?;
+    warn_of_codec(config);
     let compacts =
         |(name, value): &(String, String)| name == "cleanup.policy" && value.contains("compact");
     // For the registry or a mirror, going back to deletion would be harmful advice.
@@ -300,6 +314,7 @@ fn trim(args: &Trim) -> Result<(), Failure> {
         )));
     }
     let skipped = skip_offline(&mut admin, topic, &mut partitions)?;
+    let mut space = space::Space::default();
     let result: Result<(), Failure> = partitions.iter().try_for_each(|ends| {
         // Unlike `Admin::resolve`, this needs no permission to read the records.
         let offset = match args.before {
@@ -312,6 +327,7 @@ fn trim(args: &Trim) -> Result<(), Failure> {
                 .map_or(ends.latest, |(offset, _)| offset),
         };
         let mut earliest = offset.max(ends.earliest);
+        space.add(&mut admin, topic, ends, earliest);
         if !args.dry_run {
             (earliest, _) = admin.trim(topic, ends.partition, earliest)?;
         }
@@ -325,5 +341,7 @@ fn trim(args: &Trim) -> Result<(), Failure> {
     });
     // Partitions that were trimmed before a failure are printed too.
     rows.print()?;
-    result.and(Failure::all(skipped))
+    result?;
+    space.warn(topic, &args.target);
+    Failure::all(skipped)
 }

@@ -622,6 +622,22 @@ impl Admin {
         })
     }
 
+    /// The base offset and size of each segment of a partition, and its last stable offset.
+    pub(crate) fn segment_sizes(
+        &mut self,
+        topic: &str,
+        partition: u32,
+    ) -> Result<(Vec<(i64, u64)>, i64), Error> {
+        let target = format!("{}/{partition}", topic_word(topic)?);
+        let segments = self.list(&format!("SEGMENTS {target}"), |fields| {
+            let [base, bytes] = fields.first_chunk()?;
+            Some((number_of(base)?, number_of(bytes)?))
+        })?;
+        let request = format!("OFFSETS {target}");
+        let mut ends = self.list(&request, |fields| number_of(fields.get(2)?))?;
+        Ok((segments, ends.pop().unwrap_or(i64::MAX)))
+    }
+
     /// The messages of the broker's warnings. An older broker has none.
     pub(crate) fn warnings(&mut self) -> Result<Vec<String>, Error> {
         match self.list("WARNINGS", |fields| text_of(fields.get(1)?)) {

@@ -76,6 +76,7 @@ export const trimForm = (/** @type {string} */ name, only = '') => change('Delet
       // Compaction and transaction markers leave offsets without a record.
       question: `Delete up to ${many(moves.reduce((sum, { from, to }) => sum + to - from, 0), 'record')} of ${name}?`,
       effects: ['This cannot be undone, and groups that have not read them will miss them. The topic and its settings stay.',
+        'Only whole segments free disk space. Deleting all records of a partition frees all of its space.',
         ...partitionGrid(['Deleted offsets'], moves.map(({ partition, from, to }) => [String(partition), `${count(from)} to ${count(to - 1)}`]))],
       // The offsets that were shown, so that records which have arrived since then stay.
       run: () => trim({ before: Object.fromEntries(moves.map(({ partition, to }) => [partition, to])) })

@@ -89,7 +89,11 @@ fn trim_deletes_what_its_dry_run_announced() {
     let broker = three_days();
     let trim = ["topics", "trim", "t", "--before", "2020-01-03", "--dry-run"];
     for (args, left) in [(&trim[..], "1\n2\n3\n"), (&trim[..5], "3\n")] {
-        assert_eq!(run(&broker, args).good(), "t\t0\t0\t2\nt\t1\t0\t0\n");
+        let ended = run(&broker, args);
+        assert_eq!(
+            (ended.code, &*ended.text()),
+            (0, "t\t0\t0\t2\nt\t1\t0\t0\n")
+        );
         assert_eq!(run(&broker, &["consume", "t"]).good(), left);
     }
     assert_eq!(

@@ -228,3 +228,37 @@ fn explain_names_a_hot_key_without_its_control_characters() {
         "{unknown:?}"
     );
 }
+
+#[test]
+fn a_trim_that_frees_no_space_says_so_and_names_one_that_does() {
+    let broker = Broker::start();
+    run_with_input(&broker, &["produce", "t"], b"1\n2\n3\n").good();
+    let trim = ["topics", "trim", "t", "--before", "2", "--dry-run"];
+    for args in [&trim[..], &trim[..5]] {
+        let ended = run(&broker, args);
+        for words in ["frees 0 B of", "`mini-broker topics trim --before 3 t/0`"] {
+            assert!(ended.code == 0 && ended.err.contains(words), "{ended:?}");
+        }
+    }
+    run(&broker, &["topics", "trim", "--before", "3", "t/0"]).good();
+}
+
+#[test]
+fn create_and_alter_say_that_a_codec_has_no_effect() {
+    let broker = Broker::start();
+    for action in ["create", "alter"] {
+        let ended = run(
+            &broker,
+            &["topics", action, "t", "-c", "compression.type=zstd"],
+        );
+        assert!(
+            ended.code == 0 && ended.err.contains("zstd has no effect"),
+            "{ended:?}"
+        );
+    }
+    run(
+        &broker,
+        &["topics", "alter", "t", "-c", "compression.type=producer"],
+    )
+    .good();
+}
