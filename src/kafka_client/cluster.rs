@@ -108,10 +108,15 @@ impl Cluster {
         Ok(self.filtered.iter().flatten().any(|other| other == kind))
     }
 
+    /// False for Apache Kafka, which has delegation tokens.
+    pub(crate) fn may_be_mini_broker(&self) -> bool {
+        (self.any.versions.iter()).all(|api| api.api_key != CREATE_DELEGATION_TOKEN)
+    }
+
     /// mini-broker names them; Kafka says only whether it has ACLs at all.
     fn filtered_kinds(&mut self) -> Result<Vec<String>> {
         // Kafka would log a line of text as an invalid request.
-        if (self.any.versions.iter()).all(|api| api.api_key != CREATE_DELEGATION_TOKEN)
+        if self.may_be_mini_broker()
             && let Ok(mut admin) = Admin::connect_to(self.endpoint.clone())
         {
             // A proxy that knows only Kafka's protocol may never respond.

@@ -436,6 +436,7 @@ impl Session<'_> {
         if let Some(reason) = self.paused.pop() {
             return Err(Error::Retriable(reason));
         }
+        self.report_renumbering();
         if self.options.groups {
             self.cursors
                 .retain(|_, cursor| !self.state.stopped.contains_key(&cursor.plan.target));

@@ -30,6 +30,7 @@ mod offset_map;
 mod origins;
 mod placement;
 mod reader;
+mod renumbering;
 mod settings;
 mod state;
 mod topics;
@@ -94,7 +95,10 @@ pub(crate) struct Report {
 /// Returns what [`copy`] would do; writes nothing.
 pub(crate) fn plan(options: &Options) -> Result<(Vec<TopicPlan>, Report)> {
     let mut plans = Vec::new();
-    let report = run(options, |session| session.plan().map(|found| plans = found))?;
+    let report = run(options, |session| {
+        plans = session.plan()?;
+        session.predict_renumbering(&plans)
+    })?;
     for plan in plans.iter_mut().filter(|_| options.finish) {
         [plan.settings, ..] = plan.source_settings.for_finish();
     }
@@ -116,6 +120,7 @@ pub(crate) fn copy(options: &Options, progress: &mut dyn FnMut(u64)) -> Result<R
         session.copy(progress)?;
         if options.finish {
             session.finish()?;
+            session.report_renumbering();
             if options.groups {
                 session.verify_groups()?;
             }

@@ -8,14 +8,15 @@ use std::fmt;
 use std::ops::Range;
 
 use super::batches::Limits;
-use crate::broker::configs::deleting_names;
 use crate::broker::configs::keys::checked_name;
+use crate::broker::configs::{Overrides, deleting_names, ignored_codec};
 use crate::kafka_client::{Cluster, Error, Failures, Refusal, Result, check};
 use crate::ordered::CollectTree;
 
 const POLICY: &str = checked_name("cleanup.policy");
 const MAX_BYTES: &str = checked_name("max.message.bytes");
 const SEGMENT_BYTES: &str = checked_name("segment.bytes");
+const SEGMENT_MS: &str = checked_name("segment.ms");
 const TIMESTAMP_TYPE: &str = checked_name("message.timestamp.type");
 const MAX_AGE: &str = checked_name("message.timestamp.before.max.ms");
 const MAX_AHEAD: &str = checked_name("message.timestamp.after.max.ms");
@@ -62,6 +63,17 @@ fn effective() -> Vec<&'static str> {
     deleting_names().chain(ADMISSION).collect()
 }
 
+/// How a topic's `segment.bytes` and `segment.ms` relate to the built-in values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SegmentLimits {
+    /// It inherits them.
+    Inherited,
+    /// It sets them, and would otherwise inherit them.
+    Repeated,
+    /// It or its broker has another value.
+    Different,
+}
+
 /// A topic's settings, or changes to them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings(pub(super) BTreeMap<&'static str, String>);
@@ -104,6 +116,12 @@ impl Settings {
 
     pub(super) fn is_compacted(&self) -> bool {
         self.get(POLICY).contains("compact")
+    }
+
+    pub(super) fn ignored_codec(&self) -> Option<String> {
+        self.0
+            .iter()
+            .find_map(|(name, value)| ignored_codec(name, value))
     }
 
     pub(super) fn replaces_timestamps(&self) -> bool {
@@ -274,6 +292,33 @@ impl Cluster {
             }
         }
         failures.into_result().map(|()| described)
+    }
+
+    pub(super) fn segment_limits(&mut self, topic: &str) -> Result<SegmentLimits> {
+        let results = self
+            .any
+            .describe_configs(TOPIC_RESOURCE, &[topic.to_owned()], None)?;
+        let compare = |name: &str, built_in: i64| {
+            let is_built_in = |value: Option<&str>| value == Some(&built_in.to_string());
+            let mut configs = results.iter().flat_map(|result| &result.configs);
+            match configs.find(|config| config.name == name && is_built_in(config.value)) {
+                Some(config) if config.config_source != SET_ON_TOPIC => SegmentLimits::Inherited,
+                Some(config) if config.synonyms.iter().all(|it| is_built_in(it.value)) => {
+                    SegmentLimits::Repeated
+                }
+                _ => SegmentLimits::Different,
+            }
+        };
+        let built_in = Overrides::default().in_force().log_config();
+        let size = compare(SEGMENT_BYTES, built_in.segment_bytes.into());
+        Ok(size.max(compare(SEGMENT_MS, built_in.segment_ms)))
+    }
+
+    pub(super) fn unset_segment_limits(&mut self, topic: &str) -> Result<()> {
+        let action = format!("unset the segment limits of {topic} on {}", self.side);
+        let changes = [(SEGMENT_BYTES, None), (SEGMENT_MS, None)];
+        self.any
+            .alter_configs(TOPIC_RESOURCE, topic, &changes, &action)
     }
 
     pub(super) fn alter(&mut self, topic: &str, changes: &Settings) -> Result<()> {

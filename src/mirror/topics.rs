@@ -1,7 +1,7 @@
 //! Which topics are copied, and what the target needs for them.
 
 use super::reader::Reader;
-use super::settings::{Settings, first_accepted};
+use super::settings::{SegmentLimits, Settings, first_accepted};
 use super::{Session, TARGET};
 use crate::kafka_client::{
     Bound, Cause, Cluster, Error, Failures, Partition, REQUEST_TIMEOUT_MS, Result, check,
@@ -178,6 +178,11 @@ impl Session<'_> {
             }
             self.state.warn_once(message);
         }
+        if let Some(warning) = plan.source_settings.ignored_codec()
+            && self.target.may_be_mini_broker()
+        {
+            self.state.warn_once(format!("{copy}: {warning}"));
+        }
         let (existing, partitions) = (plan.existing, plan.partitions);
         if existing > partitions {
             self.state.warn_once(format!("{copy} has more partitions on the target ({existing}) than on the source ({partitions}), so producers will assign keys differently there"));
@@ -306,9 +311,25 @@ impl Session<'_> {
                 }
                 result => drop(result?),
             }
+            match inherit_segments(&mut self.source, &mut self.target, plan) {
+                Err(Error::Fatal(message)) => self.state.warn_once(message),
+                result => result?,
+            }
         }
         Ok(())
     }
+}
+
+/// Lets mini-broker size the segments of a finished copy, unless somebody has chosen their limits.
+/// Until then, the copy sets them: with smaller segments, it would delete before its source.
+fn inherit_segments(source: &mut Cluster, target: &mut Cluster, plan: &TopicPlan) -> Result<()> {
+    if target.may_be_mini_broker()
+        && source.segment_limits(&plan.source)? == SegmentLimits::Inherited
+        && target.segment_limits(&plan.target)? == SegmentLimits::Repeated
+    {
+        target.unset_segment_limits(&plan.target)?;
+    }
+    Ok(())
 }
 
 impl Cluster {

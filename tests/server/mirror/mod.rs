@@ -5,6 +5,7 @@ mod conflicts;
 mod divergence;
 mod faults;
 mod link;
+mod moves;
 mod permissions;
 mod topics;
 
