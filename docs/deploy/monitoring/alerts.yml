@@ -91,7 +91,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is full within a day"
-          description: "mini_broker_partition_size_bytes shows which topics grow. Shorten their retention, or add space."
+          description: "mini_broker_partition_size_bytes shows which topics grow. Add space, or run mini-broker status for the commands that free some."
 
       # The cause may change while the group stays stuck, so it is not a label of the alert.
       - alert: MiniBrokerGroupStuck
