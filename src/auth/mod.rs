@@ -18,9 +18,7 @@ pub(crate) mod text;
 
 pub(crate) use acl::{ANONYMOUS, Acl, Peer, Permission, WILDCARD};
 #[cfg(feature = "broker")]
-pub(crate) use advice::shell_command;
-#[cfg(feature = "cli")]
-pub(crate) use advice::shell_word;
+pub(crate) use advice::{shell_command, shell_word};
 pub(crate) use credential::{Credential, ITERATIONS, Mechanism, random_text, secrets_equal};
 pub(crate) use policy::sources::{LatePassword, Script, ScriptCommand, Sources};
 pub(crate) use policy::{Change, Policy, Principal};

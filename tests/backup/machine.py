@@ -115,6 +115,13 @@ class Machine:
         self.kill()
         shutil.rmtree(self.data)
 
+    def run(self, *arguments: str | Path) -> str:
+        """Returns the output of a subcommand, which must succeed."""
+        env = self.env | {"MINI_BROKER_CONNECT": f"127.0.0.1:{self.port}"}
+        result = subprocess.run([self.command[0], *arguments], env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+        assert result.returncode == 0, f"{arguments[0]} exited with {result.returncode}: {result.stderr}{result.stdout}"
+        return result.stdout
+
     def connect(self) -> Lines:
         return Lines(self.port, self.admin)
 

@@ -7,11 +7,14 @@ read VALUE     the group NAME-audit, with automatic commits and auto.offset.rese
 committed N    a transaction has written N to NAME-debits and NAME-credits, and the offset after the debit for NAME-billing
 recreated WHY  the transactional producer was replaced after an error
 
-The COPIERS also run a consume-transform-produce loop from NAME-orders to NAME-copies. The backup of the first round has no group at all.
+The COPIERS also run a consume-transform-produce loop from NAME-orders to NAME-copies. The backup of the first round has no group at all,
+so the audit groups can skip records there. `status` must then print the resets that recover them.
 """
 
 import contextlib
 import random
+import re
+import shlex
 import socket
 import subprocess
 import sys
@@ -20,7 +23,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from machine import Lines, Machine
+from machine import TIMEOUT, Lines, Machine
 from store import BUCKET, ROOT, Store, Unavailable, variables, wait_for
 
 sys.path.append(str(ROOT / "tests/kafka"))
@@ -61,9 +64,15 @@ def stable_port() -> int:
             return port
 
 
+def committed_offset(lines: Lines, group: str, topic: str) -> int:
+    return int(lines.rows(f"COMMITTED {group} {topic}/0")[0][1])
+
+
 class Application:
     def __init__(self, name: str, command: list[str | Path], machine: Machine) -> None:
         self.name, self.log, self.counts = name, machine.log.with_name(f"{name}.log"), dict.fromkeys(EVENTS, 0)
+        # The first offset that the audit group must read without a reset.
+        self.audit_start = 0
         with self.log.open("ab") as log:
             self.process = subprocess.Popen([*command, f"127.0.0.1:{machine.port}", name], stdout=log, stderr=log)
 
@@ -92,7 +101,15 @@ class Application:
         assert set(sent) <= set(stored), f"{self.name}: orders that the new broker acknowledged are missing"
         numbers = [int(value) for value in stored if value.isdigit()]
         assert numbers == sorted(set(numbers)), f"{self.name}: orders are repeated or reordered"
-        wait_for(f"the group of {self.name} to read the records that it skipped", lambda: set(stored) <= set(self.reported("read")), 90)
+
+    def find_audit_start(self, lines: Lines) -> None:
+        """Waits until the group has rejoined without an offset, and has committed one."""
+        wait_for(f"the group of {self.name} to commit", lambda: committed_offset(lines, f"{self.name}-audit", f"{self.name}-orders") >= 0)
+        self.audit_start = committed_offset(lines, f"{self.name}-audit", f"{self.name}-orders")
+
+    def check_audit(self, lines: Lines) -> None:
+        stored = {value for offset, value in self.records(lines, "orders").items() if offset >= self.audit_start}
+        wait_for(f"the group of {self.name} to read the records that it skipped", lambda: stored <= set(self.reported("read")), 90)
 
     def check_copies(self, lines: Lines) -> None:
         orders = list(self.records(lines, "orders").values())
@@ -138,14 +155,70 @@ def start_without_groups(machine: Machine, libraries: Sequence[str]) -> None:
     wait_for("the first point", lambda: "stored the copy" in machine.output())
 
 
-def check_unknown_group(machine: Machine, topic: str, first_new: str) -> None:
+def check_unknown_group(machine: Machine, topic: str, group: str) -> None:
     """To the broker, this is a member that returns without its old id."""
     from confluent_kafka import Consumer
 
-    settings = {"bootstrap.servers": f"127.0.0.1:{machine.port}", "group.id": first_new, "auto.offset.reset": "latest"}
+    end = int(machine.connect().rows(f"OFFSETS {topic}/0")[0][2])
+    settings = {"bootstrap.servers": f"127.0.0.1:{machine.port}", "group.id": group, "auto.offset.reset": "latest"}
     with contextlib.closing(Consumer(settings)) as consumer:
         consumer.subscribe([topic])
-        wait_for("an unknown group to read the new records", lambda: first_new.encode() in [it.value() for it in consumer.consume(100, 1)], 60)
+        record = consumer.poll(TIMEOUT)
+        assert record is not None and record.offset() >= end, f"an unknown group did not start at the true end, {end}"
+    assert group in read_after_reset(machine, group, topic, printed_resets(machine)), "the reset misses the first new record"
+
+
+def printed_resets(machine: Machine) -> dict[str, list[str]]:
+    """The arguments of the commands in `status`, by group."""
+    commands = map(shlex.split, re.findall(r"`mini-broker (groups reset --topic [^`]+)`", machine.run("status")))
+    return {words[-1]: words for words in commands}
+
+
+def read_after_reset(machine: Machine, group: str, topic: str, resets: dict[str, list[str]]) -> set[str]:
+    assert group in resets, f"{group} skipped records, but `status` names only {list(resets)}"
+    machine.run(*resets[group])
+    return set(machine.run("consume", topic, "--group", group).split())
+
+
+def check_resets(machine: Machine, applications: list[Application], resets: dict[str, list[str]]) -> str:
+    """Stops the applications, and recovers what their groups skipped in the first round."""
+    lines, skipped = machine.connect(), {}
+    for application in applications:
+        early = {value for offset, value in application.records(lines, "orders").items() if offset < application.audit_start}
+        if missing := early - set(application.reported("read")):
+            skipped[application.name] = missing
+        application.close()
+    # A restore evicts the killed members, whose sessions would otherwise have to expire.
+    machine.stop()
+    machine.lose()
+    machine.start()
+    for name, missing in skipped.items():
+        assert missing <= read_after_reset(machine, f"{name}-audit", f"{name}-orders", resets), f"the reset of {name}-audit misses records"
+    return f"the printed resets recover the {sum(map(len, skipped.values()))} orders that the groups of {list(skipped)} skipped"
+
+
+def check_round(machine: Machine, applications: list[Application], number: int) -> None:
+    lines, first = machine.connect(), applications[0].name
+    for application in applications:
+        for index in range(REPLACEMENT_RECORDS):
+            lines.ok(f"PUT {application.name}-orders new-{number}-{index}")
+    # `status` also keeps the resets of earlier rounds, and has room for only 20.
+    if number <= 2:
+        check_unknown_group(machine, f"{first}-orders", f"new-{number}-0")
+    wait_for_progress(applications)
+    commits = lines.rows("READ __consumer_offsets -1000 max=1000")
+    for application in applications:
+        if number == 1:
+            application.find_audit_start(lines)
+        application.check_orders(lines)
+        application.check_audit(lines)
+        application.check_transfers(lines)
+        application.check_offsets(lines, commits)
+        if application.name in COPIERS:
+            application.check_copies(lines)
+    warnings = dict(lines.rows("WARNINGS"))
+    assert "the backup of 2" in warnings["restored"] and f"{first}-audit" in warnings["restored_clients"], warnings
+    assert "after the recent restore" in str(lines.rows("REFUSALS"))
 
 
 def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], rounds: int, seed: int) -> Iterator[str]:
@@ -162,26 +235,15 @@ def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], 
             wait_for_progress(applications)
             time.sleep(chance.random())
             machine.lose()
-            sent = [application.since_mark("sent") for application in applications]
+            sent = {application: set(application.since_mark("sent")) for application in applications}
             machine.start()
+            check_round(machine, applications, number)
+            if number == 1:
+                resets = printed_resets(machine)
             lines = machine.connect()
-            for name in libraries:
-                for index in range(REPLACEMENT_RECORDS):
-                    lines.ok(f"PUT {name}-orders new-{number}-{index}")
-            check_unknown_group(machine, f"{libraries[0]}-orders", f"new-{number}-0")
-            wait_for_progress(applications)
-            commits, lost = lines.rows("READ __consumer_offsets -1000 max=1000"), 0
-            for application, orders in zip(applications, sent, strict=True):
-                application.check_orders(lines)
-                application.check_transfers(lines)
-                application.check_offsets(lines, commits)
-                if application.name in COPIERS:
-                    application.check_copies(lines)
-                lost += len(set(orders) - set(application.records(lines, "orders").values()))
-            warnings = dict(lines.rows("WARNINGS"))
-            assert "the backup of 2" in warnings["restored"] and f"{libraries[0]}-audit" in warnings["restored_clients"], warnings
-            assert "after the recent restore" in str(lines.rows("REFUSALS"))
+            lost = sum(len(orders - set(application.records(lines, "orders").values())) for application, orders in sent.items())
             yield f"round {number}: all applications continue after the loss of {lost} orders"
-        yield warnings["restored_clients"]
+        yield dict(lines.rows("WARNINGS"))["restored_clients"]
         for application in applications:
             yield f"{application.name} recreated its transactional producer after {dict(Counter(application.reported('recreated')))}"
+        yield check_resets(machine, applications, resets)

@@ -32,7 +32,9 @@ impl<F: Fs> Caller<'_, F> {
             && self.may(Read, Group(group.as_bytes()))
         {
             let (member, now) = ((self.client_key(), self.connection()), self.now());
+            let application = self.application_key(group);
             let store = &mut self.own_state().store;
+            store.note_old_consumer(application, member.1);
             if store.evicted_group(group).is_none_or(|it| !it.has_rejoined) {
                 store.note_survivor(now);
             }
@@ -68,15 +70,17 @@ impl<F: Fs> Caller<'_, F> {
         }
         let subscribes = store.evicted_group(group).is_some()
             || self.general().groups.group_view(group.as_bytes()).is_some();
-        // The members of a group that the directory lacks may not have returned yet.
-        if !subscribes && committed.is_some() {
-            return Ok(());
-        }
         let is_beyond_end = offset > log.log_end_offset();
         let application = self.application_key(group);
         let store = &mut self.own_state().store;
-        if transactional_id.is_none_or(|id| store.refuse_producer(id, application, subscribes))
-            || is_beyond_end
+        if !subscribes {
+            // No member may ever come to end a refusal. But the directory may just lack the group.
+            if committed.is_none() && !store.has_new_consumer(application) {
+                store.report_skip(group, key, offset);
+            }
+            return Ok(());
+        }
+        if transactional_id.is_none_or(|id| store.refuse_producer(id, application)) || is_beyond_end
         {
             return Err(GroupFault::UnknownMember.into());
         }
@@ -93,56 +97,68 @@ impl<F: Fs> Caller<'_, F> {
         if !self.follows_rollback() {
             return;
         }
-        let is_member =
-            names_partitions && self.has_members(group) && self.may(Read, Group(group.as_bytes()));
+        let may_consume = names_partitions && self.may(Read, Group(group.as_bytes()));
+        let is_member = may_consume && self.has_members(group);
         let (client, application, now) =
             (self.client_key(), self.application_key(group), self.now());
         let uncommitted: Vec<_> = uncommitted.collect();
         let has_offsets = uncommitted.is_empty()
             && (names_partitions || !self.committed_offsets(group).is_empty());
+        let (host, connection) = (hash(self.permission_key()), self.connection());
         let store = &mut self.own_state().store;
         store.note_positioned(client);
         // Without an offset to return to, a consumer keeps its position until it rejoins.
-        if is_member || has_offsets {
-            store.admit_producers(application);
-        }
+        let has_aborted = (is_member || has_offsets) && store.admit_producers(application);
+        // A survivor that only rejoins may still have a batch, or another instance beside it.
+        let starts_over = has_aborted || !store.is_old_consumer(connection);
         if is_member {
             store.note_rejoin(group, now);
-            let places = self.subscribed_by_caller(group, uncommitted);
-            let store = &mut self.own_state().store;
-            store.begin_resets(group, client, places, now);
+            if (store.is_rejoining(Some(group)) || !uncommitted.is_empty())
+                && let Some(places) = self.subscribed_by_caller(group, uncommitted)
+            {
+                let store = &mut self.own_state().store;
+                if starts_over {
+                    store.note_consumer_start(application, host);
+                }
+                store.expect_lookups(group, client, &places, now);
+            }
+        } else if may_consume
+            && starts_over
+            && store.evicted_group(group).is_none_or(|it| it.is_new)
+        {
+            // It assigns its partitions itself.
+            store.note_consumer_start(application, host);
         }
     }
 
-    /// Monitors also fetch a group's offsets, and must get the true ends of the logs.
+    /// `None` unless a member has the caller's client id: monitors also fetch a group's offsets.
     fn subscribed_by_caller<'t>(
         &self,
         group: &str,
         mut places: Vec<(&'t str, u32)>,
-    ) -> Vec<(&'t str, u32)> {
-        let view = self.general().groups.group_view(group.as_bytes());
-        if let Some(view) = view.filter(|_| !places.is_empty()) {
-            let mut ids = view
-                .members()
-                .into_iter()
-                .filter_map(|member| member.client);
-            let is_member = ids
-                .any(|id| Some(murmur2(metered_id(&id).as_bytes())) == self.identity().client_id);
-            let topics = view.subscribed();
-            places.retain(|(topic, _)| {
-                is_member && topics.as_ref().is_none_or(|topics| topics.contains(*topic))
-            });
+    ) -> Option<Vec<(&'t str, u32)>> {
+        let view = self.general().groups.group_view(group.as_bytes())?;
+        if let Some(topics) = view.subscribed() {
+            places.retain(|(topic, _)| topics.contains(*topic));
         }
-        places
+        let mut ids = view.members().into_iter().filter_map(|it| it.client);
+        ids.any(|id| Some(murmur2(metered_id(&id).as_bytes())) == self.identity().client_id)
+            .then_some(places)
     }
 
-    /// Notes an authorized lookup of an offset. Returns an earlier offset to report as the latest.
-    pub(crate) fn note_offset_lookup(&mut self, target: Target<'_>) -> Option<i64> {
-        let client = self.follows_rollback().then(|| self.client_key())?;
+    /// Notes an authorized lookup of an offset. `end` is the result if it asked for the latest one.
+    pub(crate) fn note_offset_lookup(&mut self, target: Target<'_>, end: Option<i64>) {
+        if !self.follows_rollback() {
+            return;
+        }
+        let client = self.client_key();
         let store = &mut self.own_state().store;
         store.note_positioned(client);
-        let (key, _) = store.find_partition(target).ok()?;
-        store.reset_offset(client, key)
+        if let Some(end) = end
+            && let Ok((key, _)) = store.find_partition(target)
+        {
+            store.note_end_lookup(client, key, end);
+        }
     }
 
     /// Notes where a connection begins to fetch.
@@ -194,11 +210,22 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(super) fn note_if_fenced(&mut self, subject: &Subject, kind: RefusalKind) {
+        if !self.follows_rollback() || kind == RefusalKind::Injected {
+            return;
+        }
         if let Some(id) = &subject.transactional_id
             && subject.error == "INVALID_PRODUCER_ID_MAPPING"
-            && kind != RefusalKind::Injected
         {
+            let host = hash(self.permission_key());
+            self.own_state().store.note_old_producer(id, host);
             self.note_ahead(ClientRole::TransactionalProducer, id);
+        } else if let Some(group) = &subject.group
+            && subject.error == "UNKNOWN_MEMBER_ID"
+        {
+            let (application, connection) = (self.application_key(group), self.connection());
+            self.own_state()
+                .store
+                .note_old_consumer(application, connection);
         }
     }
 

@@ -4,17 +4,15 @@
 //! each with a rule:
 //!
 //! - aiokafka commits without a generation before it rejoins. An evicted member may not.
-//! - A transactional commit names no member. Nothing tells a stale one from a good one, so each
-//!   producer must abort once, which sends its application back to the committed offsets.
+//! - A transactional commit names no member. See `producers.rs`.
 //! - A group has lost its only commits, and starts at `latest`. See `latest.rs`.
 
 use super::{ENTRIES_MAX, WATCH_MS};
 use crate::api::{ConnectionId, Now};
 use crate::broker::groups::NAME_BYTES_MAX;
-use crate::broker::hash::hash;
 use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::data_dir::rollback::{EvictedGroup, EvictedMember, RefusedProducer, Rollback};
+use crate::storage::data_dir::rollback::{ClientRole, EvictedGroup, EvictedMember, Rollback};
 
 /// The time that a group gets to rejoin: the default of `max.poll.interval.ms`.
 const REJOIN_MS: i64 = 300_000;
@@ -37,6 +35,11 @@ impl<F: Fs> Store<F> {
         };
         if let Some(earlier) = earlier {
             let is_recent = self.since_return_ms(&earlier) < REJOIN_MS;
+            if self.context.idle_ms(earlier.time_ms) < WATCH_MS {
+                next.clients = earlier.clients;
+                next.clients.retain(|it| it.0 == ClientRole::LateGroup);
+                next.reset_commands = earlier.reset_commands;
+            }
             next.groups = earlier.groups;
             next.groups.retain(|_, group| self.expects_members(group));
             for group in next.groups.values_mut() {
@@ -123,51 +126,6 @@ impl<F: Fs> Store<F> {
                         && self.context.idle_ms(member.time_ms) < RECONNECT_MS
             })
         })
-    }
-
-    /// Whether to refuse a transactional commit that names no member. After the first refusal, the
-    /// application must fetch the group's offsets. If no member has shown within [`RECONNECT_MS`]
-    /// that the group `subscribes`, it may have no consumer that could.
-    pub(in crate::broker) fn refuse_producer(
-        &mut self,
-        id: &str,
-        application: u64,
-        subscribes: bool,
-    ) -> bool {
-        let Some(latest) = &mut self.rollback.file.latest else {
-            return false;
-        };
-        let returned_ms = latest.returned_ms.unwrap_or(latest.time_ms);
-        let (producers, id) = (&mut latest.producers, hash(id));
-        if let Some(known) = producers
-            .iter()
-            .find(|it| (it.id, it.application) == (id, application))
-        {
-            return !known.has_fetched
-                && (subscribes || self.context.idle_ms(returned_ms) < RECONNECT_MS);
-        }
-        if producers.len() < ENTRIES_MAX {
-            producers.push(RefusedProducer {
-                id,
-                application,
-                has_fetched: false,
-            });
-            self.rollback.is_dirty = true;
-        }
-        true
-    }
-
-    /// The application has fetched its group's offsets.
-    pub(in crate::broker) fn admit_producers(&mut self, application: u64) {
-        let Some(latest) = &mut self.rollback.file.latest else {
-            return;
-        };
-        for producer in &mut latest.producers {
-            if producer.application == application && !producer.has_fetched {
-                producer.has_fetched = true;
-                self.rollback.is_dirty = true;
-            }
-        }
     }
 
     /// A group with members has fetched its offsets.

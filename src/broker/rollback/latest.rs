@@ -1,87 +1,83 @@
-//! Decides where a group without an offset starts after a rollback, if it asks for `latest`.
+//! Handles groups that start at `latest` after a rollback, because they have no offset.
 //!
-//! A group that has lost its only commits may look like a new one. So while clients return,
-//! `latest` means the end of the log at the rollback for all groups. Later, that would replay hours
-//! of records to groups that really are new, so the operator is told instead.
+//! A group that has lost its only commits looks like a new one. The broker chooses the start of
+//! queues and line-protocol groups, so while clients return, they begin at the restored end. A
+//! Kafka consumer looks up the end itself and must get the true one, so its group is only reported.
 
 use super::{ENTRIES_MAX, hash};
-use crate::api::{Now, PartitionKey, quoted};
+use crate::api::{Now, PartitionKey};
 use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::data_dir::rollback::ClientRole;
+use crate::work;
 
 /// The time that a member has to look up its first offset. No request ends it early, because
 /// consumers of several groups can look like one client.
-const RESET_MS: i64 = 30_000;
+const LOOKUP_MS: i64 = 30_000;
 
 impl<F: Fs> Store<F> {
-    fn rollback_end(&self, key: PartitionKey) -> Option<i64> {
+    pub(super) fn rollback_end(&self, key: PartitionKey) -> Option<i64> {
         let (latest, log) = (self.recent_rollback()?, self.log(key)?);
         let offset = log.epochs.start_of(latest.reset_epoch).unwrap_or(0);
         Some(offset.max(log.log_start_offset()))
     }
 
-    /// Notes that a group starts without an offset. Returns the offset that replaces `latest`.
+    /// Notes that a queue or line-protocol group starts at `latest`. Returns an earlier start.
     pub(in crate::broker) fn note_group_start(
         &mut self,
         group: &str,
         key: PartitionKey,
     ) -> Option<i64> {
-        let end = self.rollback_end(key)?;
         if self.is_rejoining(Some(group)) {
-            return Some(end);
+            return self.rollback_end(key);
         }
-        let id = hash((group, self.place(key)));
-        if self.log(key)?.log_end_offset() > end
-            && self.rollback.late_starts.len() < ENTRIES_MAX
-            && self.rollback.late_starts.insert(id)
-        {
-            let (name, (topic, partition)) = (quoted(group.as_bytes()), self.place(key));
-            log::info!(
-                "group={name} starts without an offset after a restore or power cut; if it is not new and starts at latest, stop it and run `mini-broker groups reset GROUP --topic {topic}/{partition} --to-offset {end}`"
-            );
-            self.note_client_ahead(ClientRole::LateGroup, name);
-        }
+        self.report_skip(group, key, self.log(key)?.log_end_offset());
         None
     }
 
     /// A member has found no committed offset. Its next request, `ListOffsets`, names no group.
-    pub(in crate::broker) fn begin_resets(
+    pub(in crate::broker) fn expect_lookups(
         &mut self,
         group: &str,
         client: u64,
-        mut places: Vec<(&str, u32)>,
+        places: &[(&str, u32)],
         now: Now,
     ) {
-        places.retain(|&(topic, partition)| {
-            self.partition_key(topic, partition)
-                .is_some_and(|key| self.note_group_start(group, key).is_some())
-        });
         let Some(latest) = &mut self.rollback.file.latest else {
             return;
         };
-        if latest.resets.len() + places.len() > ENTRIES_MAX {
-            latest
-                .resets
-                .retain(|_, reset| self.context.idle_ms(reset.time_ms) < RESET_MS);
+        let lookups = &mut latest.lookups;
+        if lookups.len() + places.len() > ENTRIES_MAX {
+            lookups.retain(|&(_, time_ms, _)| self.context.idle_ms(time_ms) < LOOKUP_MS);
         }
-        for place in places
-            .iter()
-            .take(ENTRIES_MAX.saturating_sub(latest.resets.len()))
-        {
-            let reset = latest.resets.entry(hash((client, place))).or_default();
-            reset.time_ms = now.wall_ms;
+        let room = ENTRIES_MAX.saturating_sub(lookups.len());
+        for place in places.iter().take(room) {
+            lookups.insert((hash((client, place)), now.wall_ms, group.to_owned()));
             self.rollback.is_dirty = true;
+        }
+        // Their lookups would go unnoticed.
+        for &(topic, partition) in places.iter().skip(room) {
+            if let Some(key) = self.partition_key(topic, partition)
+                && let Some(log) = self.log(key)
+            {
+                self.report_skip(group, key, log.log_end_offset());
+            }
         }
     }
 
-    /// What `latest` means for a client during its reset.
-    pub(in crate::broker) fn reset_offset(&self, client: u64, key: PartitionKey) -> Option<i64> {
-        let reset = self
-            .recent_rollback()?
-            .resets
-            .get(&hash((client, self.place(key))))?;
-        self.rollback_end(key)
-            .filter(|_| self.context.idle_ms(reset.time_ms) < RESET_MS)
+    /// Reports the groups for which this client may be about to start at `end`.
+    pub(in crate::broker) fn note_end_lookup(&mut self, client: u64, key: PartitionKey, end: i64) {
+        let Some(latest) = self.recent_rollback() else {
+            return;
+        };
+        let id = hash((client, self.place(key)));
+        let lookups = (id, i64::MIN, String::new())..(id, i64::MAX, String::new());
+        let groups: Vec<String> = (latest.lookups.range(lookups).rev())
+            .take_while(|(_, time_ms, _)| self.context.idle_ms(*time_ms) < LOOKUP_MS)
+            .map(|(_, _, group)| group.clone())
+            .collect();
+        work::charge(groups.len() * work::ITEM);
+        for group in groups {
+            self.report_skip(&group, key, end);
+        }
     }
 }

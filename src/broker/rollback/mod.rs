@@ -7,7 +7,8 @@
 
 mod groups;
 mod latest;
-mod report;
+mod producers;
+pub(super) mod report;
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -56,6 +57,7 @@ pub(super) struct RollbackState {
     positioned: HashSet<u64>,
     /// Hashes of the groups and partitions that the log has named for starting without an offset.
     late_starts: HashSet<u64>,
+    arrivals: producers::Arrivals,
 }
 
 impl<F: Fs> Store<F> {

@@ -1,19 +1,18 @@
 //! Tells the operator which clients seem to be ahead of a restored backup.
 
-use super::ENTRIES_MAX;
-use crate::api::{FetchPart, Now, quoted};
+use super::{ENTRIES_MAX, hash};
+use crate::api::{FetchPart, Now, PartitionKey, as_word};
+use crate::auth::{shell_command, shell_word};
 use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::data_dir::rollback::ClientRole;
+use crate::storage::data_dir::rollback::{ClientRole, Rollback};
 
 /// The names in each list. One more is stored, to show that the list is incomplete.
-const NAMES_MAX: usize = 10;
+const NAMES_MAX: usize = 20;
 
-const ADVICE: [(ClientRole, &str); 4] = [
-    (
-        ClientRole::LateGroup,
-        "Groups that came late and had no offset; one that is not new may have skipped records, so reset it as the broker's log says",
-    ),
+const SKIP_ADVICE: &str = "Groups that had no offset, and may have skipped records";
+
+const ADVICE: [(ClientRole, &str); 3] = [
     (
         ClientRole::Consumer,
         "Consumers that may skip new records; restart them, unless they subscribe in a group",
@@ -44,6 +43,30 @@ impl<F: Fs> Store<F> {
         }
     }
 
+    /// Reports a group without an offset that begins at `start`, if that is past new records.
+    pub(in crate::broker) fn report_skip(&mut self, group: &str, key: PartitionKey, start: i64) {
+        let Some(end) = self.rollback_end(key).filter(|end| start > *end) else {
+            return;
+        };
+        let id = hash((group, self.place(key)));
+        if self.rollback.late_starts.len() >= ENTRIES_MAX || !self.rollback.late_starts.insert(id) {
+            return;
+        }
+        let (name, (topic, partition)) = (as_word(group.as_bytes()), self.place(key));
+        let command = reset_command(group.as_bytes(), &format!("{topic}/{partition}"), end);
+        log::warn!(
+            "group={name} had no offset after a restore or power cut, and may have skipped records; unless it is new or has read them, stop it and run `{command}`"
+        );
+        self.note_client_ahead(ClientRole::LateGroup, name);
+        if let Some(latest) = &mut self.rollback.file.latest
+            && latest.reset_commands.len() <= NAMES_MAX
+            && !latest.reset_commands.contains(&command)
+        {
+            latest.reset_commands.push(command);
+            self.rollback.is_dirty = true;
+        }
+    }
+
     /// The client has asked for an offset, so its position comes from the present log.
     pub(in crate::broker) fn note_positioned(&mut self, client: u64) {
         if self.rollback.positioned.len() < ENTRIES_MAX {
@@ -66,15 +89,21 @@ impl<F: Fs> Store<F> {
     }
 
     pub(in crate::broker) fn restored_clients_warning(&self, now: Now) -> Option<String> {
-        let latest = self.rollback.file.latest.as_ref();
-        let latest = latest.filter(|_| self.first_day_left_ms(now) > 0)?;
-        let mut sentences = Vec::new();
+        if self.first_day_left_ms(now) == 0 {
+            let skips = describe_skips(self.recent_rollback()?)?;
+            return Some(format!(
+                "a restore or power cut may have lost committed offsets. {skips}"
+            ));
+        }
+        let latest = self.rollback.file.latest.as_ref()?;
+        let mut sentences: Vec<String> = describe_skips(latest).into_iter().collect();
         for (role, advice) in ADVICE {
-            let clients = latest.clients.iter().filter(|it| it.0 == role);
-            sentences.extend(sentence(advice, clients.map(|(_, name)| name.clone())));
+            sentences.extend(sentence(advice, names(latest, role)));
         }
         let evicted = latest.groups.iter().filter(|(_, group)| !group.is_new);
-        let groups = evicted.map(|(name, _)| quoted(name.as_bytes()));
+        let groups = evicted
+            .map(|(name, _)| as_word(name.as_bytes()))
+            .filter(|name| names(latest, ClientRole::LateGroup).all(|other| other != *name));
         sentences.extend(sentence(GROUP_ADVICE, groups));
         (!sentences.is_empty()).then(|| {
             format!(
@@ -83,6 +112,31 @@ impl<F: Fs> Store<F> {
             )
         })
     }
+}
+
+/// The command that moves a group or queue to `offset` in `place`, a `<topic>/<partition>`.
+pub(crate) fn reset_command(group: &[u8], place: &str, offset: i64) -> String {
+    let separator = if place.starts_with('-') { '=' } else { ' ' };
+    let place = shell_word(place.as_bytes());
+    let command =
+        format!("mini-broker groups reset --topic{separator}{place} --to-offset {offset}");
+    shell_command(&command, group)
+}
+
+fn names(rollback: &Rollback, role: ClientRole) -> impl Iterator<Item = String> {
+    let clients = rollback.clients.iter().filter(move |it| it.0 == role);
+    clients.map(|(_, name)| name.clone())
+}
+
+fn describe_skips(rollback: &Rollback) -> Option<String> {
+    let groups = sentence(SKIP_ADVICE, names(rollback, ClientRole::LateGroup))?;
+    let commands = match rollback.reset_commands.len() {
+        1..=NAMES_MAX => format!("`{}`", rollback.reset_commands.join("`, `")),
+        _ => "the broker's log has a command for each partition".to_owned(),
+    };
+    Some(format!(
+        "{groups}. Unless a group is new or has read them, stop it and reset it once: {commands}"
+    ))
 }
 
 fn sentence(advice: &str, mut names: impl Iterator<Item = String>) -> Option<String> {

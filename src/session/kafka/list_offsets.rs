@@ -177,9 +177,10 @@ fn look_up<F: Fs>(
         _ => None,
     };
     let (earliest, latest) = ends.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    let rewound = context.caller.note_offset_lookup(target);
+    let end = (timestamp == LATEST).then_some(latest);
+    context.caller.note_offset_lookup(target, end);
     let at = match timestamp {
-        LATEST => return Ok(Some((rewound.unwrap_or(latest).min(latest), -1))),
+        LATEST => return Ok(Some((latest, -1))),
         EARLIEST | LOCAL_EARLIEST => return Ok(Some((earliest, -1))),
         TIERED | PENDING_UPLOAD => return Ok(None),
         LARGEST_TIMESTAMP => match context.caller.largest_timestamp(target)? {
@@ -204,7 +205,7 @@ pub(super) fn leader_epochs<F: Fs>(
             let found =
                 check_access(topic.topic, asked.current_leader_epoch, context).and_then(|()| {
                     let target = target(topic.topic, asked.partition);
-                    context.caller.note_offset_lookup(target);
+                    context.caller.note_offset_lookup(target, None);
                     Ok(context.caller.end_of_epoch(target, asked.leader_epoch)?)
                 });
             let (leader_epoch, end_offset) = found.ok().flatten().unwrap_or((-1, -1));

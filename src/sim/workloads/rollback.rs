@@ -232,28 +232,57 @@ async fn start_clients(sim: &Sim) {
     });
 }
 
+async fn warnings(client: &mut Connection) -> Result<String> {
+    Ok(client.listing("WARNINGS").await?.join("\n"))
+}
+
+/// The offset to which the warnings advise to reset a group.
+fn advised_offset(warnings: &str, group: &str) -> Option<i64> {
+    warnings.split('`').find_map(|command| {
+        let rest =
+            command.strip_prefix("mini-broker groups reset --topic orders/0 --to-offset ")?;
+        rest.strip_suffix(group)?.trim_end().parse().ok()
+    })
+}
+
 /// A member of a group that the backup lacks returns without its old id, and resets to `latest`.
 /// Another member still holds its position, and commits that in a transaction.
 async fn return_unrecognized(sim: &Sim, restored_end: i64) {
     let group = format!("lost-{}", sim.step());
     sim.sleep(sim.random(1..2000)).await;
     let reset = async |client: &mut Connection| {
+        let operator = &mut sim.connect("status").await;
         while unless_evicted(join(client, &group).await)?.is_none() {}
-        try_latest_offset(client).await
+        let before = client.fetch(TOPIC, 0, 0, 0).await?.high_watermark;
+        let start = try_latest_offset(client).await?;
+        assert!(start >= before, "the end is {before}, not {start}");
+        Ok((start, warnings(operator).await?))
     };
-    let start = sim.retry("returning", reset).await;
-    assert!(
-        start <= restored_end,
-        "{group} skips from {restored_end} to {start}"
-    );
+    let check_recoverable = |(start, advice): (i64, String)| {
+        assert!(
+            advised_offset(&advice, &group).unwrap_or(start) <= restored_end,
+            "{group} skips from {restored_end} to {start}: {advice}"
+        );
+    };
+    check_recoverable(sim.retry("returning", reset).await);
+    // The commit is accepted if a crash has lost the group again.
     let commit = async |client: &mut Connection| {
-        unless_evicted(stage(client, &group, &group, restored_end + 1).await)
+        let operator = &mut sim.connect("status").await;
+        let id = format!("stale-{}", sim.step());
+        meet_fence(client, &id).await?;
+        let staged = unless_evicted(stage(client, &id, &group, restored_end + 1).await)?;
+        let start = restored_end + i64::from(staged.is_some());
+        Ok((start, warnings(operator).await?))
     };
-    assert_eq!(
-        sim.retry("stale", commit).await,
-        None,
-        "{group} skips {restored_end}"
-    );
+    check_recoverable(sim.retry("stale", commit).await);
+}
+
+/// Uses a producer id from before the restore.
+async fn meet_fence(client: &mut Connection, id: &str) -> Result {
+    match stage_as(client, id, (7, 0), GROUP, 0).await.unwrap_err() {
+        Error::Kafka(ErrorCode::INVALID_PRODUCER_ID_MAPPING) => Ok(()),
+        error => Err(error),
+    }
 }
 
 #[test]
@@ -416,25 +445,68 @@ fn a_transaction_that_names_no_member_must_return_to_the_committed_offsets() {
         assert_eq!(stage_after_kill("stale", GROUP, 7).await, EVICTED);
         assert_eq!(stage_after_kill("stale", GROUP, 3).await, Ok(()));
         assert_eq!(stage_after_kill("second", GROUP, 4).await, EVICTED);
-        for _ in 0..2 {
-            assert_eq!(stage_after_kill("third", "unknown", 4).await, EVICTED);
-            let stale = &mut connect_as(&sim, "consumer").await;
-            assert_eq!(committed(stale, "unknown").await, Ok(-1));
-        }
-        // This group has no consumer that could rejoin.
-        sim.sleep(35_000).await;
-        assert_eq!(
-            stage(&mut sim.connect("app").await, "third", "unknown", 7).await,
-            EVICTED
-        );
-        assert_eq!(
-            stage(&mut sim.connect("app").await, "third", "unknown", 4).await,
-            Ok(())
-        );
         sim.sleep(310_000).await;
         let late = &mut sim.connect("late").await;
         assert_eq!(stage(late, "late", GROUP, 4).await, Ok(()));
     });
+}
+
+#[test]
+fn an_application_that_starts_after_a_restore_commits_at_once() {
+    run(FsyncPolicy::Always, async |sim| {
+        outlive_restore(&sim).await;
+        let consumer = &mut connect_as(&sim, "consumer").await;
+        let producer = &mut connect_as(&sim, "producer").await;
+        // Its previous process has exited on this error.
+        meet_fence(producer, GROUP).await.unwrap();
+        join(consumer, GROUP).await.unwrap();
+        join(consumer, "new").await.unwrap();
+        committed(consumer, "assigned").await.unwrap();
+        for group in [GROUP, "new", "assigned"] {
+            assert_eq!(stage(producer, group, group, 4).await, Ok(()), "{group}");
+        }
+        meet_fence(producer, "neighbor").await.unwrap();
+        assert_eq!(stage(producer, GROUP, GROUP, 5).await, Ok(()));
+        assert_eq!(advice_for(&sim, "assigned").await, None);
+    });
+}
+
+#[test]
+fn a_survivor_does_not_pass_for_new_beside_a_member_that_has_rejoined() {
+    run(FsyncPolicy::Always, async |sim| {
+        let rejoined = &mut outlive_restore(&sim).await;
+        let stale = &mut connect_as(&sim, "app").await;
+        meet_fence(stale, "same-id").await.unwrap();
+        let (member, _) = join(rejoined, GROUP).await.unwrap();
+        commit(rejoined, &member, 1).await.unwrap();
+        assert_eq!(stage(stale, "same-id", GROUP, 4).await, EVICTED);
+
+        committed(rejoined, GROUP).await.unwrap();
+        meet_fence(stale, "old-id").await.unwrap();
+        assert_eq!(stage(stale, "new-id", GROUP, 4).await, EVICTED);
+
+        committed(rejoined, GROUP).await.unwrap();
+        assert_eq!(commit(stale, &("old".to_owned(), 1), 4).await, EVICTED);
+        let monitor = &mut connect_as(&sim, "monitor").await;
+        committed(monitor, GROUP).await.unwrap();
+        assert_eq!(stage(stale, "first-id", GROUP, 4).await, EVICTED);
+
+        committed(stale, GROUP).await.unwrap();
+        assert_eq!(stage(stale, "next-id", GROUP, 2).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_transaction_for_an_unknown_group_is_accepted_and_reported() {
+    run(FsyncPolicy::Always, async |sim| {
+        let app = &mut outlive_restore(&sim).await;
+        assert_eq!(stage(app, "copier", "unknown", 4).await, Ok(()));
+        assert_eq!(advice_for(&sim, "unknown").await, Some(2));
+    });
+}
+
+async fn advice_for(sim: &Sim, group: &str) -> Option<i64> {
+    advised_offset(&sim.retry("status", warnings).await, group)
 }
 
 async fn latest_offset(client: &mut Connection) -> i64 {
@@ -459,7 +531,7 @@ async fn try_latest_offset(client: &mut Connection) -> Result<i64> {
 }
 
 #[test]
-fn a_group_that_lost_all_commits_resets_to_the_restored_end() {
+fn a_group_that_lost_all_commits_gets_the_true_end_and_is_reported() {
     run(FsyncPolicy::Always, async |sim| {
         let app = &mut outlive_restore(&sim).await;
         assert_eq!(join(app, GROUP).await.unwrap().1, -1);
@@ -468,14 +540,34 @@ fn a_group_that_lost_all_commits_resets_to_the_restored_end() {
         assert_eq!(latest_offset(monitor).await, 6);
         let namesake = &mut connect_as(&sim, "app").await;
         namesake.fetch(TOPIC, 0, 0, 0).await.unwrap();
-        assert_eq!([latest_offset(app).await, latest_offset(app).await], [2, 2]);
-        sim.sleep(32_000).await;
+        assert_eq!(advice_for(&sim, GROUP).await, None);
         assert_eq!(latest_offset(app).await, 6);
+        assert_eq!(advice_for(&sim, GROUP).await, Some(2));
     });
 }
 
 #[test]
-fn an_unknown_group_resets_to_the_restored_end_despite_a_power_cut_and_a_kill() {
+fn a_group_is_reported_after_a_power_cut_only_if_it_starts_past_new_records() {
+    run(FsyncPolicy::EveryMs(100), async |sim| {
+        sim.retry("operator", create_topic).await;
+        sim.sleep(1000).await;
+        sim.crash(Crash::PowerCut(0));
+        let early = &mut connect_as(&sim, "early").await;
+        let late = &mut connect_as(&sim, "late").await;
+        join(early, "early").await.unwrap();
+        join(late, "late").await.unwrap();
+        assert_eq!(latest_offset(early).await, 0);
+        produce(early, 0).await.unwrap();
+        assert_eq!(latest_offset(late).await, 1);
+        sim.sleep(32_000).await;
+        assert_eq!(latest_offset(early).await, 1);
+        assert_eq!(advice_for(&sim, "early").await, None);
+        assert_eq!(advice_for(&sim, "late").await, Some(0));
+    });
+}
+
+#[test]
+fn an_unknown_group_is_reported_despite_power_cuts_and_a_kill() {
     run(FsyncPolicy::EveryMs(100), async |sim| {
         outlive_restore(&sim).await;
         sim.sleep(1000).await;
@@ -485,7 +577,10 @@ fn an_unknown_group_resets_to_the_restored_end_despite_a_power_cut_and_a_kill() 
             .unwrap();
         sim.sleep(100).await;
         sim.crash(Crash::Kill);
-        assert_eq!(latest_offset(&mut connect_as(&sim, "app").await).await, 2);
+        assert_eq!(latest_offset(&mut connect_as(&sim, "app").await).await, 6);
+        sim.sleep(100).await;
+        sim.crash(Crash::PowerCut(1));
+        assert_eq!(advice_for(&sim, "unknown").await, Some(2));
     });
 }
 
@@ -519,14 +614,12 @@ fn a_group_that_forms_long_after_the_first_new_record_is_named_but_not_rewound()
         commit(app, &member, 1).await.unwrap_err();
         join(app, GROUP).await.unwrap();
         assert_eq!(latest_offset(app).await, 1);
-        let operator = &mut sim.connect("status").await;
-        let warnings = operator.listing("WARNINGS").await.unwrap().join("\n");
-        assert!(warnings.contains("log says: billing"), "{warnings}");
+        assert_eq!(advice_for(&sim, GROUP).await, Some(0));
     });
 }
 
 #[test]
-fn unknown_groups_skip_nothing_if_clients_reach_the_new_machine_late() {
+fn the_rules_still_apply_if_clients_reach_the_new_machine_late() {
     run(FsyncPolicy::Always, async |sim| {
         sim.retry("operator", create_topic).await;
         restore(&sim, &back_up(&sim));

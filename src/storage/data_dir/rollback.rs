@@ -1,7 +1,7 @@
 //! The file `rollback`, by which a start detects a power cut, and remembers the latest loss of
 //! acknowledged writes. docs/internals/format.md describes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde::{Deserialize, Serialize};
@@ -40,9 +40,13 @@ pub(crate) struct Rollback {
     #[serde(default)]
     pub(crate) has_survivors: bool,
     pub(crate) groups: BTreeMap<String, EvictedGroup>,
-    /// By a hash of the client and the partition.
-    pub(crate) resets: BTreeMap<u64, Reset>,
-    pub(crate) producers: Vec<RefusedProducer>,
+    /// For members that found no offset: a hash of client and partition, the time, and the group.
+    #[serde(default)]
+    pub(crate) lookups: BTreeSet<(u64, i64, String)>,
+    /// The commands that return groups to the records that they may have skipped.
+    #[serde(default)]
+    pub(crate) reset_commands: Vec<String>,
+    pub(crate) producers: Vec<CommittingProducer>,
     /// Printable names of the clients that seemed to be ahead of the directory.
     pub(crate) clients: Vec<(ClientRole, String)>,
 }
@@ -69,20 +73,14 @@ pub(crate) struct EvictedMember {
     pub(crate) connection: Option<u64>,
 }
 
-/// A member that has found no committed offset.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Reset {
-    pub(crate) time_ms: i64,
-}
-
-/// A producer whose transactional commit was refused because it named no member.
+/// A producer whose transactional commit named no member.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RefusedProducer {
+pub(crate) struct CommittingProducer {
     /// A hash of its transactional id.
     pub(crate) id: u64,
     /// A hash of its address, user and group. Its consumer may have another client id.
     pub(crate) application: u64,
-    /// Whether the application has fetched the group's offsets since the refusal.
+    /// Whether the application is new, or has fetched the group's offsets since it was refused.
     pub(crate) has_fetched: bool,
 }
 
