@@ -97,6 +97,8 @@ pub use read::browse::contents;
 pub(crate) use read::reader::ResponseMemory;
 pub(crate) use refusals::{Refusal, RefusalKind, Subject};
 pub use registry::is_internal;
+#[cfg(feature = "cli")]
+pub(crate) use rollback::report::reset_command;
 pub(crate) use security::store as policy_store;
 pub use start::KEEPS_ALL;
 pub(crate) use stored_settings::Purpose;

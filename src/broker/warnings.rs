@@ -22,6 +22,7 @@ impl<F: Fs> Broker<F> {
             ("faults", self.faults.warning(now.mono)),
             ("limits", self.limits_warning()),
             ("listener_stricter", self.security.listener_warning.clone()),
+            ("offsets_damaged", self.store.damaged_offsets_warning()),
             ("records_cut", self.store.context.cut_records_warning()),
             ("backup", self.store.backup_warning(now)),
             (

@@ -174,6 +174,11 @@ impl<'a> Repair<'a> {
                 && (accepts_losses || !partition.has_losses())
             {
                 partition.repair(report)?;
+                if partition.has_losses() && partition.dir_name() == groups::OFFSETS_DIR {
+                    report.line(
+                        "groups and queues may have lost their position; check each with `mini-broker groups describe`",
+                    );
+                }
             }
             report.store()?;
         }

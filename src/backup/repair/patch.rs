@@ -77,8 +77,10 @@ pub(super) fn run(
                 sources: &sources,
                 outcome,
                 report,
+                restored: Vec::new(),
             };
-            patch.run()?;
+            let result = patch.run();
+            patch.report_positions().and(result)?;
         }
         if !repair.writes || report.text.len() == reported {
             break;
@@ -98,9 +100,8 @@ fn conclude(
     let restored = outcomes
         .values()
         .filter_map(|outcome| outcome.restored.clone());
-    match groups::past(repair.root, &restored.collect()) {
-        Ok(lines) => lines.iter().for_each(|line| report.line(line)),
-        Err(error) => report.line(&format!("the offsets of the groups are unknown: {error}")),
+    for line in groups::past(repair.root, &restored.collect()) {
+        report.line(&line);
     }
     for group in by_partition(problems) {
         let Some(partition) = Partition::of(repair, group)?.filter(Partition::has_losses) else {
@@ -184,6 +185,8 @@ struct Patch<'a> {
     sources: &'a [Source<'a>],
     outcome: &'a mut Outcome,
     report: &'a mut Report,
+    /// The offsets that this round has restored.
+    restored: Vec<Range<i64>>,
 }
 
 impl Patch<'_> {
@@ -210,6 +213,24 @@ impl Patch<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Names the groups and queues whose state was restored. A repeated repair could not find them.
+    fn report_positions(self) -> io::Result<()> {
+        if self.original.dir_name != groups::OFFSETS_DIR || self.restored.is_empty() {
+            return Ok(());
+        }
+        if self.repair.writes {
+            let epochs = self.original.epochs.as_ref();
+            for line in groups::restored(self.repair.root, self.restored, epochs) {
+                self.report.line(&line);
+            }
+        } else {
+            self.report.line(
+                "groups and queues may have lost their position; with --yes, the report names them",
+            );
+        }
+        self.report.store()
     }
 
     fn first_segments(&mut self, lost: &Range<i64>) -> io::Result<()> {
@@ -419,6 +440,7 @@ impl Patch<'_> {
         let (_, lowest) = self.outcome.restored.get_or_insert((place, i64::MAX));
         for splice in splices {
             *lowest = splice.start.offset.min(*lowest);
+            self.restored.push(splice.start.offset..splice.end.offset);
         }
         for line in lines {
             self.report.line(line);

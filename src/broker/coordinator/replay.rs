@@ -13,6 +13,7 @@ use crate::broker::groups::configs;
 use crate::broker::groups::heartbeat;
 use crate::broker::groups::metadata::Key;
 use crate::broker::groups::share::snapshot;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::ordered::CollectTree;
 use crate::record::StoredRecord;
@@ -62,6 +63,19 @@ impl StoredOffsets {
     }
 }
 
+impl<F: Fs> Store<F> {
+    /// A load skips damaged records, and cannot tell whose they were.
+    pub(in crate::broker) fn damaged_offsets_warning(&self) -> Option<String> {
+        let log = self.log(self.partition_key(OFFSETS.topic, 0)?)?;
+        (log.is_damaged() && !log.is_offline()).then(|| {
+            format!(
+                "{} is damaged, so groups and queues may have lost their position, and may skip or repeat records. Stop the broker and run `mini-broker repair DIR --from BACKUP --yes`, which names them and prints the resets that they need",
+                OFFSETS.topic
+            )
+        })
+    }
+}
+
 impl<F: Fs> Coordinator<'_, F> {
     pub(super) fn replay_groups(&mut self) -> Result<(StoredOffsets, StoredMembers), Error> {
         let (mut offsets, mut members) = (StoredOffsets::default(), StoredMembers::default());
@@ -85,6 +99,9 @@ impl<F: Fs> Coordinator<'_, F> {
                 );
             }
         })?;
+        if let Some(warning) = self.store.damaged_offsets_warning() {
+            log::warn!("{warning}");
+        }
         Ok((offsets, members))
     }
 

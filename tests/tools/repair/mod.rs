@@ -2,6 +2,7 @@
 
 mod kinds;
 mod markers;
+mod positions;
 mod proofs;
 mod rot;
 
