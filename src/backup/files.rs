@@ -169,7 +169,8 @@ pub(super) fn replace_file(root: &Path, name: &str, text: &str, syncs: bool) -> 
         if syncs {
             file.sync_data()?;
         }
-        fs::rename(&new, &path)
+        fs::rename(&new, &path)?;
+        if syncs { DiskFs.sync_dir(root) } else { Ok(()) }
     };
     replace()
         .inspect_err(|_| drop(fs::remove_file(&new)))
@@ -206,6 +207,17 @@ pub(super) fn tree(root: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
         found.push((path, metadata));
     }
     Ok(found)
+}
+
+/// Creates a directory and its missing parents, so that they survive a power cut.
+pub(super) fn create_dirs(dir: &Path) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let missing: Vec<_> = dir.ancestors().take_while(is_missing).collect();
+    fs::create_dir_all(dir).map_err(at(dir))?;
+    for path in missing {
+        DiskFs.sync_dir(&path.join("..")).map_err(at(path))?;
+    }
+    Ok(())
 }
 
 /// Makes a directory and all that is in it durable: with one call where the file system supports that, otherwise file by file.

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::files::at;
+use super::files::{at, create_dirs};
 use super::mark::{Mark, Member};
 use super::partial::{self, Partial};
 use super::series::Series;
@@ -86,7 +86,7 @@ impl Backup<'_> {
         previous: Option<&Path>,
     ) -> io::Result<u64> {
         if let Some(parent) = copy.parent() {
-            fs::create_dir_all(parent).map_err(at(parent))?;
+            create_dirs(parent)?;
         }
         let mark = Mark {
             time: Some(time),

@@ -57,6 +57,7 @@ impl Partial {
         }
         let partial = Self::create(path, &Mark::default(), console)?;
         DiskFs.sync_dir(path).map_err(at(path))?;
+        DiskFs.sync_dir(&path.join("..")).map_err(at(path))?;
         Ok(partial)
     }
 

@@ -10,7 +10,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 
 use super::ends::Ends;
-use super::files::{at, close_to_others, has_same_owner, if_found, list, retain, set_attributes};
+use super::files::{
+    at, close_to_others, create_dirs, has_same_owner, if_found, list, retain, set_attributes,
+};
 use super::mark::Mark;
 use super::partial::{self, Partial};
 use super::space::Reserve;
@@ -90,11 +92,10 @@ impl Restore<'_> {
         if existing.as_ref().is_some_and(|found| !found.is_dir()) {
             return Err(refusal(dir, "is not a directory; choose another name"));
         }
-        fs::create_dir_all(dir).map_err(at(dir))?;
+        create_dirs(dir)?;
         if existing.is_none() {
             // A later run finds it there, and keeps its mode. Some file systems have no modes.
             let _ = fs::set_permissions(dir, Permissions::from_mode(0o700));
-            DiskFs.sync_dir(&dir.join("..")).map_err(at(dir))?;
         }
         Ok(existing)
     }

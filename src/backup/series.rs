@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::cut::cluster_id;
-use super::files::{at, list};
+use super::files::{at, create_dirs, list};
 use super::mark::{Mark, Member};
 use super::partial::{self, EXTENSION};
 use super::{Console, refusal};
@@ -42,7 +42,7 @@ impl<'a> Series<'a> {
                 "is a data directory or a single copy; give --keep a directory of its own",
             ));
         }
-        fs::create_dir_all(dir).map_err(at(dir))?;
+        create_dirs(dir)?;
         let lock = File::open(dir).map_err(at(dir))?;
         // Not every file system locks directories.
         let _ = lock.lock();

@@ -41,6 +41,7 @@ impl Report {
                 .map_err(at(path))?;
             file.write_all_at(added.as_bytes(), self.stored as u64)
                 .and_then(|()| file.sync_data())
+                .and_then(|()| DiskFs.sync_dir(path.parent().unwrap_or(path)))
                 .map_err(at(path))?;
             self.stored = self.text.len();
         }
