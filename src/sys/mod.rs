@@ -147,6 +147,17 @@ pub fn descriptor_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
+/// Makes the allocator return large buffers to the system when they are freed. glibc otherwise
+/// keeps several blocks of a backup in the arena of each thread.
+#[cfg(feature = "cli")]
+pub(crate) fn release_large_buffers() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call takes no pointer, and only sets a parameter of the allocator.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 512 << 10);
+    }
+}
+
 /// Whether the process ignores a signal: it may have been started so.
 ///
 /// # Errors

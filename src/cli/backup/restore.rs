@@ -16,7 +16,7 @@ use crate::cli::online::{Cell, Rows};
 use crate::cli::{say, signals};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::restore::is_standby;
-use crate::timestamp;
+use crate::{sys, timestamp};
 
 /// Copy a backup into a new data directory, and verify it.
 ///
@@ -124,6 +124,7 @@ fn follow(
     mut target: Restore<'_>,
 ) -> Result<ExitCode, Failure> {
     let cannot_follow = |error: io::Error| failed(format!("cannot follow: {error}"));
+    sys::release_large_buffers();
     // At the first start, a failure is probably a mistake in the setup.
     if !is_standby(&DiskFs, target.dir) {
         read_catalog(store, location)?;
