@@ -19,18 +19,19 @@ fn a_standby_survives_signals_and_serves_only_after_a_restore_from_its_own_store
     let flags = ["--backup", url, "--backup-every=100ms"];
     assert!(Server::start(&dir.data, &flags).stop().success());
     let server = Server::start(&dir.data, &flags);
+    let serve = ["--listen=127.0.0.1:0", "--data-dir", standby];
     for (signal, code) in [("KILL", None), ("TERM", Some(0))] {
         let follower = Follower::start(&store.data, &spare.data);
         follower.wait_for_output("the standby is up to date");
         server.client().ask(&format!("PUT orders {signal}"));
         follower.wait_for_record("orders", signal);
         assert!(refusal(&["restore", url, standby]).contains("is in use"));
+        assert!(refusal(&serve).contains("is a standby"));
         assert_eq!(follower.stop(signal).code(), code);
     }
     server.client().ask("PUT orders last");
     assert!(server.stop().success());
 
-    let serve = ["--listen=127.0.0.1:0", "--data-dir", standby];
     let other = "tests/data/backup-objects-2";
     for args in [
         &serve[..],

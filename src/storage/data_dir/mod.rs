@@ -153,7 +153,12 @@ impl<F: Fs> DataDir<F> {
             Error::io("lock", &path)(io::Error::new(io::ErrorKind::WouldBlock, words))
         };
         let dir_lock = match fs.lock(root) {
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Err(is_owned()),
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
+                if restore::is_standby(&fs, root) {
+                    restore::check_complete(&fs, root)?;
+                }
+                return Err(is_owned());
+            }
             // Not every file system locks directories.
             lock => lock.ok(),
         };
