@@ -316,21 +316,30 @@ fn trim(args: &Trim) -> Result<(), Failure> {
     let skipped = skip_offline(&mut admin, topic, &mut partitions)?;
     let mut space = space::Space::default();
     let result: Result<(), Failure> = partitions.iter().try_for_each(|ends| {
+        // Neither damage nor an older broker must prevent the trim.
+        let segments = admin
+            .segment_sizes(topic, ends.partition)
+            .unwrap_or_default();
+        let (stable, mut end) = admin
+            .end_offsets(topic, ends.partition)
+            .unwrap_or((ends.latest, ends.latest));
+        let first_open = (stable < end).then_some(stable);
         // Unlike `Admin::resolve`, this needs no permission to read the records.
         let offset = match args.before {
             OffsetSpec::Offset(offset) => offset,
             OffsetSpec::Earliest => ends.earliest,
-            OffsetSpec::Latest => ends.latest,
+            // A record that has arrived since the listing would keep its whole segment.
+            OffsetSpec::Latest => ends.latest.max(stable),
             OffsetSpec::Last(n) => ends.latest.saturating_sub_unsigned(n),
             OffsetSpec::Time(time) => admin
                 .at(topic, ends.partition, time)?
                 .map_or(ends.latest, |(offset, _)| offset),
         };
         let mut earliest = offset.max(ends.earliest);
-        space.add(&mut admin, topic, ends, earliest);
         if !args.dry_run {
-            (earliest, _) = admin.trim(topic, ends.partition, earliest)?;
+            (earliest, end) = admin.trim(topic, ends.partition, earliest)?;
         }
+        space.add(ends.partition, &segments, earliest..end, first_open);
         rows.row(&[
             ("topic", topic.into()),
             ("partition", ends.partition.into()),

@@ -622,20 +622,30 @@ impl Admin {
         })
     }
 
-    /// The base offset and size of each segment of a partition, and its last stable offset.
+    /// The base offset and size of each segment of a partition.
     pub(crate) fn segment_sizes(
         &mut self,
         topic: &str,
         partition: u32,
-    ) -> Result<(Vec<(i64, u64)>, i64), Error> {
-        let target = format!("{}/{partition}", topic_word(topic)?);
-        let segments = self.list(&format!("SEGMENTS {target}"), |fields| {
+    ) -> Result<Vec<(i64, u64)>, Error> {
+        let request = format!("SEGMENTS {}/{partition}", topic_word(topic)?);
+        self.list(&request, |fields| {
             let [base, bytes] = fields.first_chunk()?;
             Some((number_of(base)?, number_of(bytes)?))
-        })?;
-        let request = format!("OFFSETS {target}");
-        let mut ends = self.list(&request, |fields| number_of(fields.get(2)?))?;
-        Ok((segments, ends.pop().unwrap_or(i64::MAX)))
+        })
+    }
+
+    /// The last stable offset of a partition, and its high watermark.
+    pub(crate) fn end_offsets(&mut self, topic: &str, partition: u32) -> Result<(i64, i64), Error> {
+        let mut end = |option: &str| -> Result<i64, Error> {
+            let request = format!("OFFSETS {}/{partition}{option}", topic_word(topic)?);
+            let mut ends = self.list(&request, |fields| number_of(fields.get(2)?))?;
+            Ok(ends.pop().unwrap_or(0))
+        };
+        // In this order, an append between the two does not look like an open transaction.
+        let high_watermark = end(" isolation=uncommitted")?;
+        let stable = end("")?;
+        Ok((stable, high_watermark.max(stable)))
     }
 
     /// The messages of the broker's warnings. An older broker has none.

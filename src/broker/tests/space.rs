@@ -313,3 +313,13 @@ fn the_spare_makes_room_for_the_successor_of_a_trimmed_segment() {
     rig.settle();
     assert_eq!(rig.put("a", &"x".repeat(100_000)), (0, 1));
 }
+
+#[test]
+fn a_record_right_after_a_trim_to_the_end_does_not_keep_the_trimmed_segment() {
+    let mut rig = rig(0, "1GiB");
+    rig.put("a", "old");
+    rig.trim("a", 1);
+    rig.put("a", "new");
+    rig.settle();
+    assert_eq!(rig.segments("a"), [1]);
+}

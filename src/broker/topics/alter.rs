@@ -264,7 +264,7 @@ impl<F: Fs> Store<F> {
         let (trimmed, earliest, latest) = self
             .with_log(key, now.mono, |log| {
                 (
-                    log.trim(offset),
+                    log.trim(offset).map(|()| log.end_trimmed_segment()),
                     log.log_start_offset(),
                     log.high_watermark(),
                 )

@@ -1,16 +1,17 @@
 //! The disk space that a trim frees. Readers lose records at once, but files go only as a whole.
 
+use std::ops::Range;
+
 use indicatif::HumanBytes;
 
 use crate::auth::shell_command;
-use crate::client::{Admin, PartitionOffsets};
 
 /// The effect of a trim on the partitions that were added.
 #[derive(Debug, Default)]
 pub(super) struct Space {
     total_bytes: u64,
     freed_bytes: u64,
-    /// Segments that are deleted only when a transaction ends.
+    /// Segments with trimmed records that an open transaction keeps.
     held_bytes: u64,
     /// An estimate of the trimmed records that share a segment with remaining ones.
     stranded_bytes: u64,
@@ -19,29 +20,29 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// Adds a partition that is about to be trimmed to `start`. It is left out if its segments
-    /// cannot be listed, because damage must not prevent a trim.
+    /// Adds a partition that keeps the offsets in `kept`. `segments` has bases and sizes, and
+    /// `first_open` is the first offset of an open transaction.
     pub(super) fn add(
         &mut self,
-        admin: &mut Admin,
-        topic: &str,
-        ends: &PartitionOffsets,
-        start: i64,
+        partition: u32,
+        segments: &[(i64, u64)],
+        kept: Range<i64>,
+        first_open: Option<i64>,
     ) {
-        let Ok((segments, stable_end)) = admin.segment_sizes(topic, ends.partition) else {
-            return;
-        };
         let next_bases = segments.iter().skip(1).map(|&(base, _)| base);
-        for (&(base, bytes), end) in segments.iter().zip(next_bases.chain([ends.latest])) {
+        for (&(base, bytes), end) in segments.iter().zip(next_bases.chain([kept.end])) {
             self.total_bytes += bytes;
-            if end <= start.min(stable_end) {
-                self.freed_bytes += bytes;
-            } else if end <= start {
+            if base >= kept.start {
+                continue;
+            }
+            if first_open.is_some_and(|offset| offset < end) {
                 self.held_bytes += bytes;
-            } else if base < start {
+            } else if end <= kept.start {
+                self.freed_bytes += bytes;
+            } else {
                 self.stranded_bytes +=
-                    bytes.saturating_mul(start.abs_diff(base)) / end.abs_diff(base);
-                self.largest_shared = self.largest_shared.max(Some((bytes, ends.partition, end)));
+                    bytes.saturating_mul(kept.start.abs_diff(base)) / end.abs_diff(base);
+                self.largest_shared = self.largest_shared.max(Some((bytes, partition, end)));
             }
         }
     }
@@ -54,7 +55,7 @@ impl Space {
         };
         if self.held_bytes > 0 {
             log::warn!(
-                "an open transaction keeps {} of trimmed records on disk until it ends; see \
+                "an open transaction keeps this trim from freeing segments of {}; see \
                  `mini-broker transactions list`",
                 HumanBytes(self.held_bytes)
             );

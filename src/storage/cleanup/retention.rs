@@ -271,6 +271,12 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
+    /// If all records are trimmed, has the next one start a new segment. It could otherwise arrive
+    /// before retention does, and keep the old segment on disk.
+    pub(crate) fn end_trimmed_segment(&mut self) {
+        self.active.must_roll |= self.earliest == self.marks.next() && self.sealable_bytes() > 0;
+    }
+
     /// The size of the segments that a trim to `offset` would delete now.
     pub(crate) fn bytes_freed_by_trim(&self, offset: i64) -> u64 {
         let end = offset.min(self.last_stable_offset());
