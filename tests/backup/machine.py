@@ -83,11 +83,14 @@ class Machine:
         """The log since the last start."""
         return self.log.read_bytes()[self.log_start :].decode(errors="replace")
 
-    def try_start(self) -> bool:
-        """Waits until the broker is ready or has exited."""
+    def spawn(self) -> None:
         with self.log.open("ab") as log:
             self.log_start = log.tell()
             self.process = subprocess.Popen(self.command, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def try_start(self) -> bool:
+        """Waits until the broker is ready or has exited."""
+        self.spawn()
         ready = re.compile(r" ready on 127\.0\.0\.1:(\d+),")
         wait_for("the broker to start or exit", lambda: ready.search(self.output()) or self.process.poll() is not None)
         if match := ready.search(self.output()):

@@ -9,9 +9,12 @@ recreated WHY  the transactional producer was replaced after an error
 
 The COPIERS also run a consume-transform-produce loop from NAME-orders to NAME-copies. The backup of the first round has no group at all,
 so the audit groups can skip records there. `status` must then print the resets that recover them.
+
+Two machines take turns at one address, in the ways that MOVES lists.
 """
 
 import contextlib
+import itertools
 import random
 import re
 import shlex
@@ -22,6 +25,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from machine import TIMEOUT, Lines, Machine
 from store import BUCKET, ROOT, Store, Unavailable, variables, wait_for
@@ -38,6 +42,20 @@ COPIERS = ("librdkafka", "aiokafka")
 EVENTS = ("sent", "read", "committed")
 # More than a backup loses, so that a consumer's old position is valid again.
 REPLACEMENT_RECORDS = 50
+
+
+class Move(NamedTuple):
+    name: str
+    has_standby: bool
+    is_planned: bool
+
+
+MOVES = (
+    Move("a takeover by the standby", has_standby=True, is_planned=False),
+    Move("a takeover back to the first machine", has_standby=True, is_planned=False),
+    Move("a start on an empty machine", has_standby=False, is_planned=False),
+    Move("a planned move", has_standby=True, is_planned=True),
+)
 
 
 def install(library: str) -> list[str | Path]:
@@ -221,28 +239,54 @@ def check_round(machine: Machine, applications: list[Application], number: int) 
     assert "after the recent restore" in str(lines.rows("REFUSALS"))
 
 
+@contextlib.contextmanager
+def standby(machine: Machine, location: str) -> Iterator[None]:
+    """Follows the backup during the block, and then completes the restore."""
+    restore = ["restore", location, machine.data]
+    with Machine([machine.command[0], *restore, "--follow"], machine.env, machine.data, machine.log) as follower:
+        follower.spawn()
+        wait_for("the standby to catch up", lambda: "is up to date" in follower.output() or follower.process.poll() is not None)
+        yield
+        assert follower.process.poll() is None, "the follower has ended"
+        follower.stop()
+    machine.run(*restore)
+
+
 def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], rounds: int, seed: int) -> Iterator[str]:
     commands, chance = {name: install(name) for name in libraries}, random.Random(seed)
     directory.mkdir()
-    command = [binary, "--backup", f"s3://{BUCKET}/{directory.name}", f"--listen=127.0.0.1:{stable_port()}", "--data-dir", directory / "data"]
-    with Machine(command, variables(store.http), directory / "data", directory / "broker.log") as machine, contextlib.ExitStack() as running:
+    location = f"s3://{BUCKET}/{directory.name}"
+    command = [binary, "--backup", location, f"--listen=127.0.0.1:{stable_port()}"]
+    with contextlib.ExitStack() as running:
+        machine, spare = (
+            running.enter_context(Machine([*command, "--data-dir", data], variables(store.http), data, data.with_suffix(".log")))
+            for data in (directory / "first", directory / "second")
+        )
         start_without_groups(machine, libraries)
         applications = [running.enter_context(contextlib.closing(Application(name, commands[name], machine))) for name in libraries]
         wait_for_progress(applications)
-        for number in range(1, rounds + 1):
-            if number > 1:
-                machine.wait_for_backup(time.time())
-            wait_for_progress(applications)
-            time.sleep(chance.random())
-            machine.lose()
+        for number, move in enumerate(itertools.islice(itertools.cycle(MOVES), rounds), 1):
+            begin = time.time()
+            with standby(spare, location) if move.has_standby else contextlib.nullcontext():
+                if number > 1:
+                    machine.wait_for_backup(begin)
+                wait_for_progress(applications)
+                time.sleep(chance.random())
+                if move.is_planned:
+                    machine.stop()
+                else:
+                    machine.kill()
             sent = {application: set(application.since_mark("sent")) for application in applications}
+            machine, spare = spare, machine
             machine.start()
             check_round(machine, applications, number)
             if number == 1:
                 resets = printed_resets(machine)
             lines = machine.connect()
             lost = sum(len(orders - set(application.records(lines, "orders").values())) for application, orders in sent.items())
-            yield f"round {number}: all applications continue after the loss of {lost} orders"
+            assert not (move.is_planned and lost), f"a planned move lost {lost} orders"
+            spare.lose()
+            yield f"round {number}: all applications continue after {move.name}, which lost {lost} orders"
         yield dict(lines.rows("WARNINGS"))["restored_clients"]
         for application in applications:
             yield f"{application.name} recreated its transactional producer after {dict(Counter(application.reported('recreated')))}"
