@@ -12,9 +12,8 @@ use crate::dump::directory::{Finding, What};
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::restore::BACKUP_MARK;
-use crate::storage::data_dir::{
-    CLEAN_SHUTDOWN, JOURNAL, LEADER_EPOCHS, PROPERTIES, SECURITY, parse_partition_dir,
-};
+use crate::storage::data_dir::root_files::InBackup;
+use crate::storage::data_dir::{CLEAN_SHUTDOWN, JOURNAL, LEADER_EPOCHS, parse_partition_dir};
 use crate::storage::names::{FileKind, TXN_INDEX, file_kind};
 
 /// Every command that changes a data directory creates this file. Those that may change records write a random text to it.
@@ -157,7 +156,8 @@ fn has_content(path: &Path) -> bool {
 
 /// Whether `users`, `acls` or `secure` may change this file.
 fn controls_access(path: &str) -> bool {
-    [PROPERTIES, SECURITY, "tls-required"].contains(&path) || path.starts_with("tls/")
+    let name = path.split_once('/').map_or(path, |(folder, _)| folder);
+    InBackup::of(name.as_ref()) == InBackup::Editable
 }
 
 /// Other files that were added to a copy, such as notes, do no harm.

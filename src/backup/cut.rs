@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::ends::{Ends, Request};
-use super::files::{Source, Version, at, if_found, is_result, list};
-use crate::broker::{BACKUP_ENDS, BackupChannel, is_internal};
+use super::files::{Source, Version, at, if_found, list};
+use crate::broker::{BackupChannel, is_internal};
 use crate::fs::disk::DiskFs;
 use crate::ordered::SharedSort;
 use crate::storage::data_dir::last_backup::Kind;
-use crate::storage::data_dir::restore::BACKUP_MARK;
+use crate::storage::data_dir::root_files::InBackup;
 use crate::storage::data_dir::{
     CLEAN_SHUTDOWN, Found, JOURNAL, PROPERTIES, TOPICS, TopicFault, TopicUuid, derived_id,
     has_no_partitions, parse_partition_dir, parse_properties,
@@ -32,14 +32,6 @@ use stamp::{PassStart, fingerprint};
 /// In this order, the checkpoints cannot be those of an earlier topic of the same name.
 const BEFORE_PARTITIONS: [&str; 3] = [TOPICS, CHECKPOINTS[0], CHECKPOINTS[1]];
 pub(super) const CHECKPOINTS: [&str; 2] = ["recovery-point", "log-start-offset"];
-const SKIPPED: [&str; 6] = [
-    "LOCK",
-    "tmp",
-    "lost+found",
-    BACKUP_ENDS,
-    BackupChannel::Point.response(),
-    BACKUP_MARK,
-];
 
 const PASSES_MAX: usize = 4;
 
@@ -261,9 +253,10 @@ impl<'a> Pass<'a> {
         let is_stopped = ends.is_none() && names.contains_key(OsStr::new(CLEAN_SHUTDOWN));
         // Last, so that the format in broker.properties covers all records.
         for name in list(root)?.keys() {
-            let mut handled = BEFORE_PARTITIONS.iter().chain(&JOURNAL).chain(&SKIPPED);
+            let mut handled = BEFORE_PARTITIONS.iter().chain(&JOURNAL);
             let is_handled = topic_of(root, name).is_some() || handled.any(|other| name == other);
-            if !is_handled && !is_result(name) && (name != CLEAN_SHUTDOWN || is_stopped) {
+            let is_copied = matches!(InBackup::of(name), InBackup::Copied | InBackup::Editable);
+            if is_copied && !is_handled && (name != CLEAN_SHUTDOWN || is_stopped) {
                 pass.add_tree(Path::new(name))?;
             }
         }

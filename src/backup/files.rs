@@ -14,9 +14,6 @@ use crate::dump::segment::bases;
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::PROPERTIES;
-use crate::storage::data_dir::last_backup::{Kind, STARTED_EMPTY};
-use crate::storage::data_dir::restore::is_backup_state;
-use crate::storage::data_dir::scrub::SCRUB;
 use crate::storage::names::segment_file;
 use crate::storage::names::{FileKind, file_kind};
 
@@ -175,16 +172,6 @@ pub(super) fn replace_file(root: &Path, name: &str, text: &str, syncs: bool) -> 
     replace()
         .inspect_err(|_| drop(fs::remove_file(&new)))
         .map_err(at(&path))
-}
-
-/// Whether a name in the data directory is that of a backup's or a check's result, which belongs to no copy.
-pub(super) fn is_result(name: &OsStr) -> bool {
-    let name = name.to_string_lossy();
-    let name = name.trim_end_matches(".new");
-    is_backup_state(name)
-        || name == STARTED_EMPTY
-        || name == SCRUB
-        || Kind::ALL.iter().any(|kind| kind.file_name() == name)
 }
 
 /// The base offset and the log of a partition's last segment.

@@ -24,7 +24,7 @@ use crate::storage::data_dir::TOPICS;
 use crate::storage::data_dir::restore::{
     BACKUP_MARK, FOLLOWED, IS_STANDBY, RESTORE_PARTIAL, is_standby,
 };
-use crate::storage::data_dir::security::SCRIPT_USERS;
+use crate::storage::data_dir::root_files::InRestore;
 use crate::storage::data_dir::settings::StoredSettings;
 use crate::storage::recovery::prefix::IntactSegments;
 use crate::text::printable;
@@ -233,7 +233,7 @@ pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
     names.retain(|name, _| !moved.contains(name));
     Ok(names
         .keys()
-        .all(|name| name == "lost+found" || name == RESTORE_PARTIAL || name == SCRIPT_USERS))
+        .all(|name| InRestore::of(name) == InRestore::Ignored))
 }
 
 /// Only a `restore` from its store ends a standby, so that a reboot never takes over.

@@ -13,6 +13,7 @@ use crate::dump::directory::{self, Filter, Finding, Sink, Totals, What};
 use crate::fs::Fs;
 use crate::fs::disk::{DiskFile, DiskFs};
 use crate::storage::data_dir::lineage::{DIRECTORY_ID, Lineage};
+use crate::storage::data_dir::root_files::{InVerify, ROOT_FILES};
 use crate::storage::data_dir::settings::{STARTUP_SETTINGS, StoredSettings};
 use crate::storage::data_dir::{
     CLEAN_SHUTDOWN, Checkpoints, DEFAULTS, TopicFile, partition_dir_name,
@@ -92,6 +93,7 @@ impl<'a> Check<'a> {
             &mut report,
         )?;
         totals.damaged -= warnings;
+        warn_of_replaceable_files(root, warn);
         for problem in settings_and_journal(root, warn) {
             totals.damaged += 1;
             sink(problem)?;
@@ -106,6 +108,19 @@ impl<'a> Check<'a> {
             Ok(())
         });
         Ok((totals.map_err(io::Error::other)?, problems))
+    }
+}
+
+fn warn_of_replaceable_files(root: &Path, warn: fn(&str)) {
+    for file in ROOT_FILES {
+        if file.verify == InVerify::Warning
+            && let Err(error) = file.verify_checksum(&DiskFs, root)
+        {
+            warn(&format!(
+                "{}: {error}; it holds no records, and the broker starts without it",
+                root.join(file.name).display()
+            ));
+        }
     }
 }
 

@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::Target;
-use crate::backup::files::{Listing, is_index, is_result, kind, list, version_at};
+use crate::backup::files::{Listing, is_index, kind, list, version_at};
 use crate::backup::now_ms;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::LeaderEpochs;
+use crate::storage::data_dir::root_files::InBackup;
 use crate::storage::names::{FileKind, TXN_INDEX, segment_file};
 
 /// A directory that changed more recently could change again without getting another time.
@@ -106,7 +107,7 @@ pub(super) fn fingerprint(root: &Path, target: &dyn Target, start: PassStart) ->
     let mut hasher = DefaultHasher::new();
     let mut add = |dir: &Path, name: &OsStr| (name, version_at(&dir.join(name))).hash(&mut hasher);
     let names = |dir: &Path| list(dir).unwrap_or_default().into_keys();
-    for name in names(root).filter(|name| !is_result(name)) {
+    for name in names(root).filter(|name| InBackup::of(name) != InBackup::Status) {
         add(root, &name);
         let dir = root.join(&name);
         let holds = |stamp: &Stamp| dir.metadata().is_ok_and(|found| stamp.holds(&found, start));

@@ -26,6 +26,7 @@ mod owner;
 pub(super) mod replace;
 pub(crate) mod restore;
 pub(crate) mod rollback;
+pub(crate) mod root_files;
 pub(crate) mod scrub;
 pub(crate) mod security;
 pub(crate) mod settings;
@@ -46,6 +47,7 @@ use crate::api::quoted;
 use crate::fs::{Fs, OpenMode, is_read_only, move_directory_aside, read_file};
 
 use super::Error;
+use root_files::RootFile;
 
 pub use append_times::append_time_faults;
 pub(crate) use append_times::sealed_sizes;
@@ -272,19 +274,11 @@ impl<F: Fs> DataDir<F> {
 
     /// A directory that has the name of a text file would be in the way of every one that is written.
     fn move_directories_aside(&self) -> Result<(), Error> {
-        const NAMES: [&str; 8] = [
-            CLEAN_SHUTDOWN,
-            UPTIME,
-            scrub::SCRUB,
-            LEADER_EPOCHS,
-            checkpoints::RECOVERY_POINT,
-            LOG_START,
-            checkpoints::SPARE,
-            checkpoints::TMP,
-        ];
         let read = self.fs.read_dir(&self.root);
         for entry in read.map_err(Error::io("read", &self.root))? {
-            if entry.is_dir && NAMES.iter().any(|name| entry.name == *name) {
+            if entry.is_dir
+                && RootFile::find(&entry.name).is_some_and(|file| file.displaces_directory)
+            {
                 let path = self.root.join(&entry.name);
                 move_directory_aside(&self.fs, &path).map_err(Error::io("rename", &path))?;
             }

@@ -35,12 +35,6 @@ pub(crate) const RETENTION_HOLD_MS: i64 = 24 * 3_600_000;
 /// The hold also covers records that have only this fraction of `retention.ms` left.
 pub(crate) const HOLD_MARGIN_DIVISOR: i64 = 10;
 
-/// Whether this is [`BACKUP_STATE`] or one of the locks beside it.
-pub(crate) fn is_backup_state(name: &str) -> bool {
-    let rest = name.strip_prefix(BACKUP_STATE);
-    rest.is_some_and(|rest| rest.is_empty() || rest.ends_with("lock"))
-}
-
 /// What the latest restore means for all later starts. The default has no effect.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Restored {

@@ -12,8 +12,9 @@ use crate::fs::{DirEntry, Fs, is_out_of_descriptors, may_be_transient};
 use crate::storage::Error;
 use crate::storage::names::{FileKind, entry_kind};
 
-use super::checkpoints::{RECOVERY_POINT, SPARE, TMP, remove_if_there};
+use super::checkpoints::{RECOVERY_POINT, remove_if_there};
 use super::deletion::Deletion;
+use super::root_files::RootFile;
 use super::topic_file::{Found, TopicFile};
 use super::{
     DataDir, TOPICS, exists, is_topic_name, parse_partition_dir, partition_dir_name,
@@ -240,9 +241,7 @@ impl<F: Fs> DataDir<F> {
                 Some((topic, partition)) if entry.is_dir => topics
                     .get(topic)
                     .is_some_and(|topic| partition < topic.partitions),
-                _ => name.is_some_and(|name| {
-                    OURS.contains(&name) || is_report(name) || super::restore::is_backup_state(name)
-                }),
+                _ => RootFile::find(&entry.name).is_some(),
             };
             if !is_known {
                 let path = self.root.join(&entry.name);
@@ -452,48 +451,6 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
     names
         .find(|there| there.eq_ignore_ascii_case(name))
         .map(str::to_owned)
-}
-
-/// Names in the data directory that are the broker's own.
-const OURS: &[&str] = &[
-    super::JOURNAL[0],
-    super::JOURNAL[1],
-    "tls",
-    "tls-required",
-    super::SECURITY,
-    super::security::SCRIPT_USERS,
-    super::LOCK,
-    super::PROPERTIES,
-    super::CLEAN_SHUTDOWN,
-    super::TOPICS,
-    super::UPTIME,
-    super::scrub::SCRUB,
-    super::DEFAULTS,
-    super::KAFKA_VARIABLES,
-    super::LEADER_EPOCHS,
-    RECOVERY_POINT,
-    super::LOG_START,
-    SPARE,
-    TMP,
-    "backup-ends",
-    "backup-ends-point",
-    super::last_backup::Kind::Single.file_name(),
-    super::last_backup::Kind::Continuous.file_name(),
-    super::last_backup::STARTED_EMPTY,
-    super::lineage::DIRECTORY_ID,
-    super::settings::STARTUP_SETTINGS,
-    super::restore::BACKUP_MARK,
-    super::restore::REMOVED_SEGMENTS,
-    super::restore::RESTORED,
-    super::rollback::ROLLBACK,
-    super::restore::MIN_FREE_FILE,
-];
-
-/// Whether a file is what `mini-broker repair` tells of what it did.
-fn is_report(name: &str) -> bool {
-    let stamp = name.strip_prefix("repair-");
-    let stamp = stamp.and_then(|rest| rest.strip_suffix(".txt"));
-    stamp.is_some_and(|stamp| stamp.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod memory;
 mod packs;
 mod pruning;
 mod restoring;
+mod root_files;
 mod seeded;
 mod site;
 mod standby;
