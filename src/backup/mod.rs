@@ -22,6 +22,7 @@ pub(crate) mod restore;
 pub(crate) mod result;
 mod series;
 pub(crate) mod space;
+mod unused;
 pub(crate) mod verify;
 
 use std::ffi::OsStr;

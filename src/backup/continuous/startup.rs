@@ -9,10 +9,10 @@ use super::catalog::{self, Catalog, FOREIGN};
 use super::download;
 use super::identity::Identity;
 use super::snapshot::Selection;
-use crate::backup::Console;
 use crate::backup::files::list;
 use crate::backup::objects::{Location, ObjectStore};
 use crate::backup::restore::{Restore, is_empty, refuse_standby};
+use crate::backup::{Console, unused};
 use crate::storage::data_dir::{PROPERTIES, TOPICS};
 use crate::timeout::within;
 
@@ -28,7 +28,7 @@ pub(crate) enum Prepared {
     NoBackup,
 }
 
-/// Restores an empty directory, and refuses one that the backup does not belong to.
+/// Restores an empty or unused directory, and refuses one that the backup does not belong to.
 pub(crate) fn prepare(
     dir: &Path,
     location: &Location,
@@ -37,7 +37,19 @@ pub(crate) fn prepare(
 ) -> io::Result<Prepared> {
     refuse_standby(dir)?;
     if !is_empty(dir)? {
-        return check_owner(dir, store, console);
+        if let Some(prepared) = check_owner(dir, Arc::clone(&store), console)? {
+            return Ok(prepared);
+        }
+        if !unused::clear(dir)? {
+            return Err(io::Error::other(format!(
+                "{FOREIGN}. Nothing was restored, because {} is not empty",
+                dir.display()
+            )));
+        }
+        (console.print)(&format!(
+            "removed the files of an unused broker from {}",
+            dir.display()
+        ));
     }
     let catalog = Catalog::read(&*store).map_err(|error| unknown_state(&error))?;
     if catalog.is_empty() {
@@ -65,7 +77,12 @@ fn unknown_state(error: &io::Error) -> io::Error {
     ))
 }
 
-fn check_owner(dir: &Path, store: Arc<dyn ObjectStore>, console: Console) -> io::Result<Prepared> {
+/// `None` if the store holds only backups of another directory.
+fn check_owner(
+    dir: &Path,
+    store: Arc<dyn ObjectStore>,
+    console: Console,
+) -> io::Result<Option<Prepared>> {
     let identity = if dir.join(PROPERTIES).exists() {
         Identity::read(dir)?
     } else {
@@ -79,23 +96,17 @@ fn check_owner(dir: &Path, store: Arc<dyn ObjectStore>, console: Console) -> io:
             (console.warn)(
                 "the backup cannot be checked now, so the broker starts with the data that it has",
             );
-            return Ok(Prepared::Unchanged);
+            return Ok(Some(Prepared::Unchanged));
         };
         is_foreign
     } else {
         let catalog = Catalog::read(&*store).map_err(|error| unknown_state(&error))?;
         if catalog.is_empty() {
-            return Ok(Prepared::NoBackup);
+            return Ok(Some(Prepared::NoBackup));
         }
         is_foreign(&*store, &identity).map_err(|error| unknown_state(&error))?
     };
-    if is_foreign {
-        return Err(io::Error::other(format!(
-            "{FOREIGN}. Nothing was restored, because {} is not empty",
-            dir.display()
-        )));
-    }
-    Ok(Prepared::Unchanged)
+    Ok((!is_foreign).then_some(Prepared::Unchanged))
 }
 
 fn is_foreign(store: &dyn ObjectStore, identity: &Identity) -> io::Result<bool> {

@@ -160,6 +160,38 @@ fn a_new_directory_is_restored_or_refused_but_never_served_empty() {
 }
 
 #[test]
+fn an_unused_directory_is_restored_unless_it_is_locked_or_holds_anything_else() {
+    let site = Site::new();
+    site.back_up();
+    let mut unused = Site::empty(&site.store);
+    unused.start();
+    assert_fails(unused.prepare(), "is in use");
+    unused.stop();
+    for name in [
+        "topics/t",
+        "t-0/0.log",
+        "security",
+        "tls/key.pem",
+        "defaults",
+        "last-backup",
+        "notes",
+        "tmp/notes",
+    ] {
+        let used = unused.snapshot();
+        let path = used.data.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, "").unwrap();
+        assert_fails(used.prepare(), "is not empty");
+        assert!(
+            path.exists() && used.data.join("directory-id").exists(),
+            "{name}"
+        );
+    }
+    assert!(unused.prepare().unwrap());
+    assert_eq!(unused.logs(), site.logs());
+}
+
+#[test]
 fn only_a_broker_with_data_starts_while_the_store_is_unreachable() {
     let site = Site::new();
     let new = Site::empty(&site.store);
