@@ -79,6 +79,34 @@ fn the_broker_serves_while_its_backup_fails_and_restarts_it() {
 }
 
 #[test]
+fn a_replaced_broker_serves_only_until_it_reaches_the_store() {
+    let [old, new, mount, unmounted] = [(); 4].map(|()| Dir::new());
+    fs::create_dir(&mount.data).unwrap();
+    let store = mount.data.join("shop");
+    let flags = ["--backup", str(&store)];
+    for (dir, request) in [(&old, "PUT orders old"), (&new, "PUT orders new")] {
+        let server = Server::start(&dir.data, &flags);
+        server.client().ask(request);
+        assert!(server.stop().success());
+    }
+    fs::rename(&mount.data, &unmounted.data).unwrap();
+    let server = Server::start(&old.data, &flags);
+    server.client().ask("PUT orders stray");
+    fs::rename(&unmounted.data, &mount.data).unwrap();
+    wait_for_log(
+        &server,
+        "mini-broker: this data directory has been replaced",
+    );
+    assert_eq!(server.stop().code(), Some(1));
+
+    let (code, _, err) = tool(&["backup", str(&old.data), str(&store)]);
+    assert!(code == 1 && err.contains("has been replaced"), "{err}");
+    assert_eq!(values(&Server::start(&old.data, &[])), ["old", "stray"]);
+    let third = Dir::new();
+    assert_eq!(values(&Server::start(&third.data, &flags)), ["old", "new"]);
+}
+
+#[test]
 fn a_temporary_broker_ignores_the_variable_and_refuses_the_flag() {
     let store = Dir::new();
     let mut command = Command::new(BINARY);

@@ -16,6 +16,9 @@ use crate::ordered::SharedSort;
 /// A killed writer's last request may complete after its successor has looked.
 const LATE_POINTS_MAX: u64 = 1;
 
+/// A point that was cut later than this after a successor's first comes from a live broker.
+const LATE_POINT_DELAY_MAX_MS: i64 = 30_000;
+
 pub(super) const FOREIGN: &str = "it holds only backups of another data directory; choose another prefix, or restore that backup into an empty directory";
 
 #[derive(Debug)]
@@ -203,6 +206,12 @@ impl DatedCopy {
         self.first.as_ref()?.keep
     }
 
+    pub(super) fn is_written_by(&self, identity: &Identity) -> bool {
+        self.first
+            .as_ref()
+            .is_some_and(|first| identity.wrote(first))
+    }
+
     pub(super) fn had_begun_at(&self, time_ms: i64) -> bool {
         match &self.first {
             Some(first) => first.time_ms <= time_ms,
@@ -244,7 +253,7 @@ pub(crate) struct Summary {
 pub(crate) struct Catalog {
     /// Oldest first.
     pub(super) copies: Vec<DatedCopy>,
-    /// The copies whose last point has changes that another directory did not continue.
+    /// The copies whose writer ran on after the point that another directory continued.
     buried: Vec<String>,
 }
 
@@ -272,7 +281,8 @@ impl Catalog {
                 && let Some(copy) = self.find(&link.copy).filter(|copy| copy.last > link.number)
                 && let Some((late, _)) = if_usable(copy.point(store, copy.last))?
                 && late.header.directory_id != first.directory_id
-                && late.has_changes()
+                && (late.has_changes()
+                    || late.header.time_ms.saturating_sub(first.time_ms) > LATE_POINT_DELAY_MAX_MS)
             {
                 buried.push(copy.name.clone());
             }
@@ -345,6 +355,21 @@ impl Catalog {
     /// Describes the fork, if there is one.
     pub(crate) fn fork(&self) -> Option<String> {
         describe_fork(&self.branches())
+    }
+
+    /// The copy of another directory that continues all that this one has stored.
+    pub(super) fn successor_of(&self, identity: &Identity) -> Option<&DatedCopy> {
+        let own = self
+            .copies
+            .iter()
+            .rfind(|copy| copy.is_written_by(identity))?;
+        self.copies.iter().find(|copy| {
+            let link = copy
+                .first
+                .as_ref()
+                .and_then(|first| first.previous.as_ref());
+            link.is_some_and(|link| link.copy == own.name) && self.supersedes(copy, own)
+        })
     }
 
     /// The copy that a directory continues; `None` if it has no claim to any.

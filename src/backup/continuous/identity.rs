@@ -33,10 +33,20 @@ pub(super) struct State {
     pub(super) replaced_sequence: u64,
     /// The copy and number of the restored point.
     pub(super) restored: Option<(String, u64)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) replaced_by: Vec<Replacement>,
+}
+
+/// The first copy of a directory that has taken over from this one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Replacement {
+    /// From [`hash`].
+    pub(super) location: String,
+    pub(super) copy: String,
 }
 
 impl State {
-    fn read(root: &Path) -> Self {
+    pub(super) fn read(root: &Path) -> Self {
         let json = fs::read(root.join(BACKUP_STATE)).unwrap_or_default();
         serde_json::from_slice(&json).unwrap_or_default()
     }
@@ -47,7 +57,10 @@ impl State {
         let _ = file.lock();
         let mut state = Self::read(root);
         change(&mut state);
-        let line = format!("{:STATE_BYTES$}\n", serde_json::to_string(&state)?);
+        // The line must cover a longer one that it replaces.
+        let length = u16::try_from(file.metadata()?.len().saturating_sub(1)).unwrap_or(0);
+        let width = STATE_BYTES.max(length.into());
+        let line = format!("{:width$}\n", serde_json::to_string(&state)?);
         file.write_all_at(line.as_bytes(), 0)?;
         file.sync_data()?;
         Ok(state)
@@ -74,14 +87,19 @@ fn open_or_create(root: &Path, name: &str) -> io::Result<File> {
     }
 }
 
-/// Excludes a second backup to the same place, which would look like a fork. With read access only, there may be no lock.
-pub(super) fn lock(root: &Path, location: &Location) -> io::Result<Option<File>> {
+/// Eight hexadecimal digits that stand for a location.
+pub(super) fn hash(location: &Location) -> io::Result<String> {
     let place = match location {
         Location::Path(path) => Location::Path(std::path::absolute(path)?.components().collect()),
         Location::Bucket { .. } => location.clone(),
     };
     let hash = Sha256::of(place.to_string().as_bytes()).to_string();
-    let name = format!("{BACKUP_STATE}.{hash:.8}.lock");
+    Ok(format!("{hash:.8}"))
+}
+
+/// Excludes a second backup to the same place, which would look like a fork. With read access only, there may be no lock.
+pub(super) fn lock(root: &Path, location: &Location) -> io::Result<Option<File>> {
+    let name = format!("{BACKUP_STATE}.{}.lock", hash(location)?);
     let file = open_or_create(root, &name)
         .or_else(|_| File::open(root.join(&name)))
         .ok();

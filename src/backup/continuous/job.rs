@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use super::fence::{Fence, is_replaced};
 use super::identity;
 use super::upkeep::{DAMAGED, Findings, Keep};
 use super::writer::{IDLE_INTERVAL_MS, Writer};
@@ -55,7 +56,7 @@ impl Job<'_> {
     }
 
     fn store_copy(&self, allow_damage: bool, outcome: &mut LastBackup) -> io::Result<()> {
-        let mut writer = self.open()?;
+        let mut writer = self.open(0)?;
         let is_damaged = verify::count_damage(self.root)? > 0;
         if is_damaged && !allow_damage {
             return Err(io::Error::other(format!(
@@ -77,11 +78,16 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Stores a point at each interval, and a last one after `stop`. Only a failed start or last point is an error.
+    /// Stores a point at each interval, and a last one after `stop`. Only a failed start or last
+    /// point is an error, or a takeover by another directory.
     pub(crate) fn follow(&self, every: Duration, stop: &Receiver<()>) -> io::Result<()> {
         let lock = identity::lock(self.root, self.location)?;
-        let mut follower =
-            Follower::new(self, every).map_err(|error| io::Error::other(self.failure(&error)))?;
+        let mut follower = match Follower::new(self, every) {
+            Err(error) if !is_replaced(&error) => {
+                return Err(io::Error::other(self.failure(&error)));
+            }
+            result => result?,
+        };
         // The lock file is empty until this location has a point.
         let mut unused = lock
             .as_ref()
@@ -90,7 +96,7 @@ impl Job<'_> {
             lock.is_some() && unused.is_none() && follower.writer.is_first();
         loop {
             let next = Instant::now() + every;
-            follower.round();
+            follower.round()?;
             if let Some(file) = unused.take_if(|_| follower.writer.stored.is_some()) {
                 let _ = file.set_len(1);
             }
@@ -109,9 +115,17 @@ impl Job<'_> {
         }
     }
 
-    fn open(&self) -> io::Result<Writer> {
+    fn open(&self, interval_ms: i64) -> io::Result<Writer> {
+        let mut fence = Fence::new(
+            self.root,
+            self.location,
+            Arc::clone(&self.store),
+            interval_ms,
+        )?;
+        fence.check()?;
         let mut writer = Writer::open(self.root, Arc::clone(&self.store), self.console, now_ms())?;
         writer.keep = self.keep;
+        writer.fence = Some(fence);
         if writer.is_first() {
             (self.console.print)(&format!(
                 "this is the first backup in {}. It will hold password hashes, TLS keys, and deleted records until their copies expire, so keep it private and encrypted",
@@ -158,7 +172,7 @@ impl<'a> Follower<'a> {
         let every_ms = i64::try_from(every.as_millis()).map_err(io::Error::other)?;
         let mut follower = Self {
             job,
-            writer: job.open()?,
+            writer: job.open(every_ms)?,
             started_ms: now_ms(),
             age_max_ms: every_ms + IDLE_INTERVAL_MS + GRACE_MS,
             inspection: None,
@@ -174,7 +188,8 @@ impl<'a> Follower<'a> {
         Ok(follower)
     }
 
-    pub(super) fn round(&mut self) {
+    /// Fails only if the directory was replaced.
+    pub(super) fn round(&mut self) -> io::Result<()> {
         let result = self.writer.round(now_ms());
         // The errors of one outage differ, because they name objects. `status` has the latest.
         let is_same_outage = self.has_failed && result.is_err();
@@ -185,6 +200,7 @@ impl<'a> Follower<'a> {
                 self.writer.start_checkpoint();
                 self.lasting_problem()
             }
+            Err(error) if is_replaced(&error) => return Err(error),
             Err(error) => {
                 self.inspected = None;
                 Some(self.job.failure(&error))
@@ -200,6 +216,7 @@ impl<'a> Follower<'a> {
         }
         self.problem = problem;
         self.record(true);
+        Ok(())
     }
 
     fn finish(mut self) -> io::Result<()> {

@@ -18,6 +18,7 @@ mod entry;
 mod envelope;
 mod extent;
 mod fallback;
+mod fence;
 mod followed;
 mod format1;
 mod gaps;
@@ -45,6 +46,7 @@ mod writer;
 
 pub(crate) use catalog::Catalog;
 pub(crate) use download::restore;
+pub(crate) use fence::is_replaced;
 pub(crate) use followed::check_location;
 pub(crate) use identity::note_restore;
 pub(crate) use job::Job;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::catalog::{self, Catalog, FOREIGN};
 use super::download;
+use super::fence::{Fence, is_replaced};
 use super::identity::Identity;
 use super::snapshot::Selection;
 use crate::backup::files::list;
@@ -37,7 +38,7 @@ pub(crate) fn prepare(
 ) -> io::Result<Prepared> {
     refuse_standby(dir)?;
     if !is_empty(dir)? {
-        if let Some(prepared) = check_owner(dir, Arc::clone(&store), console)? {
+        if let Some(prepared) = check_owner(dir, location, Arc::clone(&store), console)? {
             return Ok(prepared);
         }
         if !unused::clear(dir)? {
@@ -80,6 +81,7 @@ fn unknown_state(error: &io::Error) -> io::Error {
 /// `None` if the store holds only backups of another directory.
 fn check_owner(
     dir: &Path,
+    location: &Location,
     store: Arc<dyn ObjectStore>,
     console: Console,
 ) -> io::Result<Option<Prepared>> {
@@ -90,15 +92,27 @@ fn check_owner(
     };
     let has_topics = list(&dir.join(TOPICS)).is_ok_and(|topics| !topics.is_empty());
     let is_foreign = if has_topics || identity.sequence > 0 {
-        let checked = within(CHECK_TIMEOUT, move || is_foreign(&*store, &identity));
-        // The backup process repeats the check before it writes, and reports the cause.
-        let Some(Ok(is_foreign)) = checked else {
-            (console.warn)(
-                "the backup cannot be checked now, so the broker starts with the data that it has",
-            );
-            return Ok(Some(Prepared::Unchanged));
-        };
-        is_foreign
+        let fence = Fence::new(dir, location, Arc::clone(&store), 0)?;
+        let mut in_thread = fence.clone();
+        let checked = within(CHECK_TIMEOUT, move || {
+            // A directory without an id of its own has written no copy.
+            if !identity.id.is_empty() && !identity.is_marked {
+                in_thread.check()?;
+            }
+            is_foreign(&*store, &identity)
+        });
+        match checked {
+            Some(Ok(is_foreign)) => is_foreign,
+            Some(Err(error)) if is_replaced(&error) => return Err(error),
+            _ => {
+                fence.check_note()?;
+                // The backup process repeats the check before it writes, and reports the cause.
+                (console.warn)(
+                    "the backup cannot be checked now, so the broker starts with the data that it has",
+                );
+                false
+            }
+        }
     } else {
         let catalog = Catalog::read(&*store).map_err(|error| unknown_state(&error))?;
         if catalog.is_empty() {

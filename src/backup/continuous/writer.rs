@@ -12,6 +12,7 @@ use super::blocks::{self, Sha256, if_usable};
 use super::catalog::{self, Catalog, Succession};
 use super::changes::{Changes, Tracker};
 use super::checkpoint::Checkpoints;
+use super::fence::Fence;
 use super::identity::{Identity, State};
 use super::manifest::Manifest;
 use super::parallel::REQUESTS;
@@ -123,6 +124,7 @@ pub(super) struct Writer {
     pub(super) keep: Option<u16>,
     /// Whether points may leave the output of compaction to the background.
     pub(super) is_continuous: bool,
+    pub(super) fence: Option<Fence>,
     uploader: Arc<Uploader>,
     tracker: Tracker,
     copy: OpenCopy,
@@ -157,6 +159,7 @@ impl Writer {
             console,
             keep: None,
             is_continuous: false,
+            fence: None,
             tracker: new_tracker(root, &uploader, &catalog, &identity)?,
             uploader,
             copy,
@@ -177,6 +180,9 @@ impl Writer {
     pub(super) fn round(&mut self, now_ms: i64) -> io::Result<()> {
         let result = self.store_cut(now_ms);
         self.uploader.set_storing_point(false);
+        if let Some(fence) = &mut self.fence {
+            fence.end_round(result.is_ok());
+        }
         result
     }
 
@@ -379,6 +385,9 @@ impl Writer {
     }
 
     fn send_pending(&mut self) -> io::Result<()> {
+        if let Some(fence) = &mut self.fence {
+            fence.check()?;
+        }
         let Some((header, object)) = &self.pending else {
             return Ok(());
         };

@@ -15,7 +15,7 @@ use super::failure::failed;
 use super::target::check_directory;
 use super::{Failure, say, signals, stdio};
 use crate::api::units::DURATIONS;
-use crate::backup::continuous::Job;
+use crate::backup::continuous::{Job, is_replaced};
 use crate::backup::local::Backup;
 use crate::backup::objects::Location;
 use crate::backup::space::Reserve;
@@ -86,8 +86,14 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
     let followed = args.follow.then(|| Location::Path(args.copy.clone()));
     if let Some(location) = stores::object_location(&args.copy)?.or(followed) {
-        store_objects(args, &location).map_err(failed)?;
-        return Ok(ExitCode::SUCCESS);
+        return match store_objects(args, &location) {
+            Ok(()) => Ok(ExitCode::SUCCESS),
+            Err(error) if args.supervised && is_replaced(&error) => {
+                say(&error.to_string());
+                Ok(ExitCode::from(supervisor::EXIT_REPLACED))
+            }
+            Err(error) => Err(failed(error)),
+        };
     }
     let backup = Backup {
         dir: &args.dir,

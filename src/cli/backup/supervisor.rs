@@ -10,6 +10,8 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use log::Level;
+use signal_hook::consts::SIGTERM;
+use signal_hook::low_level::raise;
 
 use super::parse_interval;
 use super::stop::{self, INTERRUPTED, NOT_STORED, STALL_MAX};
@@ -21,6 +23,9 @@ use crate::backup::{Console, activity, check_outside, now_ms, result};
 use crate::cli::failure::{Failure, failed};
 use crate::cli::{signals, systemd};
 use crate::storage::data_dir::last_backup::EmptyStart;
+
+/// The exit code by which the backup process reports that another broker has taken over.
+pub(super) const EXIT_REPLACED: u8 = 3;
 
 const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -169,21 +174,23 @@ fn forward_second_signal(sender: Sender<Event>) -> io::Result<()> {
 /// Dropping it also waits for the last point.
 pub(in crate::cli) struct Running {
     sender: Sender<Event>,
-    thread: Option<JoinHandle<bool>>,
+    thread: Option<JoinHandle<Outcome>>,
 }
 
 impl Running {
     /// Waits for the last point, and fails unless the store has confirmed it.
     pub(in crate::cli) fn finish(mut self) -> Result<(), Failure> {
-        if self.stop() {
-            return Ok(());
+        match self.stop() {
+            Outcome::Stored => Ok(()),
+            Outcome::NotStored => Err(failed(format!("the broker has stopped, but {NOT_STORED}"))),
+            Outcome::Replaced(message) => Err(failed(message)),
         }
-        Err(failed(format!("the broker has stopped, but {NOT_STORED}")))
     }
 
-    fn stop(&mut self) -> bool {
+    fn stop(&mut self) -> Outcome {
         let _ = self.sender.send(Event::Stop);
-        matches!(self.thread.take().map(JoinHandle::join), Some(Ok(true)))
+        let outcome = self.thread.take().and_then(|thread| thread.join().ok());
+        outcome.unwrap_or(Outcome::NotStored)
     }
 }
 
@@ -191,6 +198,14 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// What became of the last point.
+enum Outcome {
+    Stored,
+    NotStored,
+    /// Another broker has taken over, as the message says.
+    Replaced(String),
 }
 
 enum Event {
@@ -210,8 +225,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    /// Returns whether the last point was stored.
-    fn run(mut self) -> bool {
+    fn run(mut self) -> Outcome {
         let mut delay = RESTART_DELAY_MIN;
         loop {
             let started = Instant::now();
@@ -219,6 +233,11 @@ impl Supervisor {
                 Ok(mut child) => match self.events.recv() {
                     Ok(Event::Ended(line)) => match child.wait() {
                         Ok(status) if status.code() == Some(1) => line,
+                        Ok(status) if status.code() == Some(EXIT_REPLACED.into()) => {
+                            // The broker closes its logs as at any stop.
+                            let _ = raise(SIGTERM);
+                            return Outcome::Replaced(line);
+                        }
                         Ok(status) => logged(format!(
                             "the backup process ended with {status}, and is restarted"
                         )),
@@ -226,7 +245,7 @@ impl Supervisor {
                     },
                     Ok(Event::Abandon) => {
                         abandon(child, INTERRUPTED);
-                        return false;
+                        return Outcome::NotStored;
                     }
                     _ => return self.stop(child),
                 },
@@ -238,8 +257,12 @@ impl Supervisor {
                 delay = RESTART_DELAY_MIN;
             }
             match self.events.recv_timeout(delay) {
-                Ok(Event::Abandon) => return false,
-                Ok(_) => return self.spawn().is_ok_and(|child| self.stop(child)),
+                Ok(Event::Abandon) => return Outcome::NotStored,
+                Ok(_) => {
+                    return self
+                        .spawn()
+                        .map_or(Outcome::NotStored, |child| self.stop(child));
+                }
                 Err(_) => delay = RESTART_DELAY_MAX.min(delay * 2),
             }
         }
@@ -260,22 +283,26 @@ impl Supervisor {
         Ok(child)
     }
 
-    /// Returns whether the child has stored the last point.
-    fn stop(&self, mut child: Child) -> bool {
+    fn stop(&self, mut child: Child) -> Outcome {
         if let Some(input) = &mut child.stdin {
             let _ = input.write_all(b"\n");
         }
         activity::note();
         let cause = loop {
             match self.events.recv_timeout(STALL_MAX) {
-                Ok(Event::Ended(_)) => return child.wait().is_ok_and(|status| status.success()),
+                Ok(Event::Ended(_)) => {
+                    return match child.wait() {
+                        Ok(status) if status.success() => Outcome::Stored,
+                        _ => Outcome::NotStored,
+                    };
+                }
                 Ok(_) => break INTERRUPTED,
                 Err(_) if activity::idle_time() < STALL_MAX => {}
                 Err(_) => break "the backup process hangs",
             }
         };
         abandon(child, cause);
-        false
+        Outcome::NotStored
     }
 }
 

@@ -139,7 +139,7 @@ fn the_recorded_age_is_that_of_the_last_stored_cut() {
     let job = job(&site, &location);
     let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
     let mut round = || {
-        follower.round();
+        follower.round().unwrap();
         LastBackup::read(&DiskFs, &site.data, Kind::Continuous)
     };
     let good = round();
@@ -187,11 +187,11 @@ fn an_outage_is_logged_once() {
         WARNINGS.fetch_add(1, Ordering::Relaxed);
     };
     let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
-    follower.round();
+    follower.round().unwrap();
     site.store.fail("PUT", Fate::Refused);
     for _ in 0..3 {
         site.put("orders", 1000);
-        follower.round();
+        follower.round().unwrap();
     }
     assert_eq!(WARNINGS.load(Ordering::Relaxed), 1);
 }
@@ -206,7 +206,7 @@ fn the_broker_still_warns_of_archived_blocks_after_they_are_uploaded_again() {
     let blocks = blocks::list(&*site.store).unwrap();
     site.store.state().archived = blocks.iter().map(|hash| hash.block_key()).collect();
     wait_until(|| {
-        follower.round();
+        follower.round().unwrap();
         let warnings = site.warnings();
         warnings.contains("archived") && warnings.contains("started a new copy")
     });

@@ -57,7 +57,7 @@ fn a_rehearsal_forks_the_history_until_its_copies_are_deleted() {
 }
 
 #[test]
-fn an_old_machine_that_returns_forks_the_history() {
+fn an_old_machine_that_returns_without_a_fence_forks_the_history() {
     let old = Site::new();
     old.back_up();
     let mut new = old.restore(None, None).unwrap();

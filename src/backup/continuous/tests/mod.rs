@@ -7,6 +7,7 @@
 
 mod bases;
 mod checkpoints;
+mod fence;
 mod files;
 mod history;
 mod memory;

@@ -1,0 +1,142 @@
+//! Stops a broker and its backup once another directory has continued their history.
+//!
+//! The store is asked only after a gap in which a takeover can have happened. An original that
+//! stores points without such a gap is alive, so a rehearsal beside it must become a fork.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::catalog::{self, Catalog};
+use super::identity::{self, Identity, Replacement, State};
+use crate::backup::now_ms;
+use crate::backup::objects::{Location, ObjectStore};
+
+/// A longer pause, beyond the interval of the points, counts as a gap.
+const PAUSE_MAX_MS: i64 = 60_000;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this data directory has been replaced: another broker has restored the backup, and continued \
+     it in the copy {successor}. To rescue records that the backup lacks, start without --backup \
+     and --require-backup, on an address that no client uses. If this broker is the rightful one, \
+     stop the other, and give --backup a new prefix"
+)]
+struct Replaced {
+    successor: String,
+}
+
+/// Whether the error says that the directory was replaced. No retry helps then.
+pub(crate) fn is_replaced(error: &io::Error) -> bool {
+    matches!(error.get_ref(), Some(cause) if cause.is::<Replaced>())
+}
+
+#[derive(Clone)]
+pub(super) struct Fence {
+    root: PathBuf,
+    store: Arc<dyn ObjectStore>,
+    location_hash: String,
+    interval_ms: i64,
+    /// The last call of [`Self::check`], by the wall clock, which also runs during a suspend.
+    pub(super) active_ms: i64,
+    /// Set by a gap, until a round succeeds.
+    is_in_doubt: bool,
+    /// The copies that were last found to include no successor.
+    checked_copies: Option<Vec<String>>,
+}
+
+impl Fence {
+    pub(super) fn new(
+        root: &Path,
+        location: &Location,
+        store: Arc<dyn ObjectStore>,
+        interval_ms: i64,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            root: root.to_owned(),
+            store,
+            location_hash: identity::hash(location)?,
+            interval_ms,
+            active_ms: now_ms(),
+            is_in_doubt: true,
+            checked_copies: None,
+        })
+    }
+
+    /// After a gap, fails if the directory was replaced or the store cannot be read.
+    pub(super) fn check(&mut self) -> io::Result<()> {
+        let now_ms = now_ms();
+        self.is_in_doubt |= now_ms - self.active_ms > self.interval_ms + PAUSE_MAX_MS;
+        self.active_ms = now_ms;
+        if !self.is_in_doubt {
+            return Ok(());
+        }
+        let names = catalog::names(&*self.store)?;
+        if self.checked_copies.as_ref() != Some(&names) {
+            self.check_copies(&names)?;
+            self.checked_copies = Some(names);
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_round(&mut self, has_succeeded: bool) {
+        self.is_in_doubt = !has_succeeded;
+        self.checked_copies = None;
+    }
+
+    /// Fails if an earlier check has found a successor in this location.
+    pub(super) fn check_note(&self) -> io::Result<()> {
+        let mut notes = State::read(&self.root).replaced_by.into_iter();
+        match notes.find(|note| note.location == self.location_hash) {
+            Some(note) => Err(io::Error::other(Replaced {
+                successor: note.copy,
+            })),
+            None => Ok(()),
+        }
+    }
+
+    fn check_copies(&self, names: &[String]) -> io::Result<()> {
+        let Some(newest) = names.last() else {
+            return self.check_note();
+        };
+        let identity = Identity::read(&self.root)?;
+        let header = catalog::first_header(&*self.store, newest)?;
+        if header.is_some_and(|first| identity.wrote(&first)) {
+            return self.clear_note();
+        }
+        let catalog = Catalog::read(&*self.store)?;
+        // Some stores still list the folder of a deleted copy.
+        if catalog
+            .copies
+            .last()
+            .is_some_and(|copy| copy.is_written_by(&identity))
+        {
+            return self.clear_note();
+        }
+        self.check_note()?;
+        let Some(successor) = catalog.successor_of(&identity) else {
+            return Ok(());
+        };
+        // Without the note, the directory is still refused whenever the store can be reached.
+        let _ = State::update(&self.root, &|state| {
+            state.replaced_by.push(Replacement {
+                location: self.location_hash.clone(),
+                copy: successor.name.clone(),
+            });
+        });
+        Err(io::Error::other(Replaced {
+            successor: successor.name.clone(),
+        }))
+    }
+
+    fn clear_note(&self) -> io::Result<()> {
+        if self.check_note().is_err() {
+            State::update(&self.root, &|state| {
+                state
+                    .replaced_by
+                    .retain(|note| note.location != self.location_hash);
+            })?;
+        }
+        Ok(())
+    }
+}
