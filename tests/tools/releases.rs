@@ -11,11 +11,13 @@ use crate::harness::{BINARY, Client, Server, TIMEOUT};
 use crate::setup::{Dir, str, tool};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
-const DIRECTORIES: [&str; 4] = [
+const DIRECTORIES: [&str; 6] = [
     "0.5.0/stopped",
     "0.5.0/killed",
     "0.6.0/stopped",
     "0.6.0/killed",
+    "0.7.0/stopped",
+    "0.7.0/killed",
 ];
 
 /// The variables that the volume's container had.
@@ -106,7 +108,7 @@ fn stopped_and_killed_directories_restore_as_snapshots() {
 
 #[test]
 fn each_copy_restores_its_own_moment_and_opens_in_place() {
-    for series in ["0.5.0/series", "0.6.0/series"].map(fixture) {
+    for series in ["0.5.0/series", "0.6.0/series", "0.7.0/series"].map(fixture) {
         let [first, second]: [PathBuf; 2] = copies(&series).try_into().unwrap();
         for (copy, later) in [(first, &[][..]), (second, &["late"])] {
             open_whole(&restore(&copy).data, later).kill();
@@ -157,8 +159,13 @@ fn last_points(store: &Dir) -> Vec<String> {
 
 #[test]
 fn a_continuous_backup_goes_on_after_an_upgrade_and_keeps_its_earlier_points() {
-    for dir in [fixture("0.6.0/backed-up"), Dir::new()] {
-        let store = fixture("0.6.0/objects");
+    for (dir, objects) in [
+        (fixture("0.6.0/backed-up"), "0.6.0/objects"),
+        (Dir::new(), "0.6.0/objects"),
+        (fixture("0.7.0/backed-up"), "0.7.0/objects"),
+        (Dir::new(), "0.7.0/objects"),
+    ] {
+        let store = fixture(objects);
         let times: [String; 3] = last_points(&store).try_into().unwrap();
         let url = str(&store.data);
         let server = Server::start(
@@ -180,6 +187,27 @@ fn a_continuous_backup_goes_on_after_an_upgrade_and_keeps_its_earlier_points() {
             open_whole(&earlier.data, &later[..count]).kill();
         }
     }
+}
+
+#[test]
+fn a_directory_that_was_just_restored_opens_whole_before_and_after_its_first_start() {
+    for (name, later) in [
+        ("0.7.0/restored", &["late"][..]),
+        ("0.7.0/backed-up", &["late", "restored"]),
+    ] {
+        let dir = fixture(name);
+        succeed(&["verify", str(&dir.data)]);
+        let server = open_whole(&dir.data, later);
+        assert!(!server.log().contains("ERROR"), "{}", server.log());
+    }
+}
+
+#[test]
+fn a_directory_that_was_replaced_before_the_upgrade_opens_only_without_its_backup() {
+    let (dir, store) = (fixture("0.7.0/replaced"), fixture("0.7.0/objects"));
+    let (code, _, err) = tool(&["backup", str(&dir.data), str(&store.data)]);
+    assert!(code == 1 && err.contains("has been replaced"), "{err}");
+    open_whole(&dir.data, &["late"]).kill();
 }
 
 #[test]
