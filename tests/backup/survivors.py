@@ -252,6 +252,15 @@ def standby(machine: Machine, location: str) -> Iterator[None]:
     machine.run(*restore)
 
 
+def check_stays_down(old: Machine, successor: Machine) -> None:
+    """Boots the replaced machine. It gets a free port, so that only the takeover can stop it."""
+    wait_for("the first point of the successor", lambda: "stored the copy" in successor.output())
+    command = ["--listen=127.0.0.1:0" if str(word).startswith("--listen=") else word for word in old.command]
+    with Machine(command, old.env, old.data, old.log) as booted:
+        assert not booted.try_start(), "the replaced broker serves again"
+        assert booted.process.returncode == 1 and "has been replaced" in booted.output(), "the replaced broker failed for another reason"
+
+
 def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], rounds: int, seed: int) -> Iterator[str]:
     commands, chance = {name: install(name) for name in libraries}, random.Random(seed)
     directory.mkdir()
@@ -285,6 +294,7 @@ def drill(binary: str, store: Store, directory: Path, libraries: Sequence[str], 
             lines = machine.connect()
             lost = sum(len(orders - set(application.records(lines, "orders").values())) for application, orders in sent.items())
             assert not (move.is_planned and lost), f"a planned move lost {lost} orders"
+            check_stays_down(spare, machine)
             spare.lose()
             yield f"round {number}: all applications continue after {move.name}, which lost {lost} orders"
         yield dict(lines.rows("WARNINGS"))["restored_clients"]
