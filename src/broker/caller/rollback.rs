@@ -35,6 +35,7 @@ impl<F: Fs> Caller<'_, F> {
             let application = self.application_key(group);
             let store = &mut self.own_state().store;
             store.note_old_consumer(application, member.1);
+            store.note_stale_position(application, member.1);
             if store.evicted_group(group).is_none_or(|it| !it.has_rejoined) {
                 store.note_survivor(now);
             }
@@ -109,6 +110,9 @@ impl<F: Fs> Caller<'_, F> {
         store.note_positioned(client);
         // Without an offset to return to, a consumer keeps its position until it rejoins.
         let has_aborted = (is_member || has_offsets) && store.admit_producers(application);
+        if has_aborted {
+            store.forget_stale_position(connection);
+        }
         // A survivor that only rejoins may still have a batch, or another instance beside it.
         let starts_over = has_aborted || !store.is_old_consumer(connection);
         if is_member {
@@ -223,9 +227,12 @@ impl<F: Fs> Caller<'_, F> {
             && subject.error == "UNKNOWN_MEMBER_ID"
         {
             let (application, connection) = (self.application_key(group), self.connection());
-            self.own_state()
-                .store
-                .note_old_consumer(application, connection);
+            let store = &mut self.own_state().store;
+            store.note_old_consumer(application, connection);
+            // A producer's connection never fetches offsets, so it would stay stale.
+            if subject.transactional_id.is_none() {
+                store.note_stale_position(application, connection);
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! An *application* is the address, user and group of such a commit, because its consumer and its
 //! producer may have different client ids. If both started after the rollback, the commit is
 //! accepted. Any other producer must abort, which sends its consumer back to the committed offsets.
+//! Instances on one host look alike, so none counts as new beside a survivor that has yet to abort.
 
 use std::collections::{HashMap, HashSet};
 
@@ -21,9 +22,20 @@ pub(super) struct Arrivals {
     fenced: HashSet<u64>,
     /// The connections on which a member has learned of its eviction.
     evicted: HashSet<u64>,
+    /// The application of each of those that is still open, and may hold a lost position.
+    stale: HashMap<ConnectionId, u64>,
     /// The applications whose consumer has fetched its offsets, each with a hash of its address
     /// and user.
     consumers: HashMap<u64, u64>,
+}
+
+impl Arrivals {
+    fn is_new(&self, id: u64, application: u64) -> bool {
+        self.initialized.contains(&id)
+            && !self.fenced.contains(&id)
+            && self.consumers.contains_key(&application)
+            && self.stale.values().all(|other| *other != application)
+    }
 }
 
 /// Returns whether the set lacked the value.
@@ -70,6 +82,19 @@ impl<F: Fs> Store<F> {
         insert_if_room(&mut self.rollback.arrivals.evicted, connection.0);
     }
 
+    pub(in crate::broker) fn note_stale_position(
+        &mut self,
+        application: u64,
+        connection: ConnectionId,
+    ) {
+        self.rollback.arrivals.stale.insert(connection, application);
+    }
+
+    /// The consumer has disconnected, or has returned to its committed offsets after a refusal.
+    pub(in crate::broker) fn forget_stale_position(&mut self, connection: ConnectionId) {
+        self.rollback.arrivals.stale.remove(&connection);
+    }
+
     pub(in crate::broker) fn is_old_consumer(&self, connection: ConnectionId) -> bool {
         self.rollback.arrivals.evicted.contains(&connection.0)
     }
@@ -77,8 +102,6 @@ impl<F: Fs> Store<F> {
     /// Whether to refuse the commit. After a refusal, the application must fetch its offsets.
     pub(in crate::broker) fn refuse_producer(&mut self, id: &str, application: u64) -> bool {
         let id = hash(id);
-        let is_new =
-            self.rollback.arrivals.initialized.contains(&id) && self.has_new_consumer(application);
         let Some(latest) = &mut self.rollback.file.latest else {
             return false;
         };
@@ -86,6 +109,7 @@ impl<F: Fs> Store<F> {
         if let Some(known) = producers.find(|it| (it.id, it.application) == (id, application)) {
             return !known.has_fetched;
         }
+        let is_new = self.rollback.arrivals.is_new(id, application);
         if latest.producers.len() < ENTRIES_MAX {
             latest.producers.push(CommittingProducer {
                 id,

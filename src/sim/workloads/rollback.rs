@@ -458,7 +458,8 @@ fn an_application_that_starts_after_a_restore_commits_at_once() {
         let consumer = &mut connect_as(&sim, "consumer").await;
         let producer = &mut connect_as(&sim, "producer").await;
         // Its previous process has exited on this error.
-        meet_fence(producer, GROUP).await.unwrap();
+        meet_fence(producer, "previous").await.unwrap();
+        sim.sleep(1000).await;
         join(consumer, GROUP).await.unwrap();
         join(consumer, "new").await.unwrap();
         committed(consumer, "assigned").await.unwrap();
@@ -493,6 +494,37 @@ fn a_survivor_does_not_pass_for_new_beside_a_member_that_has_rejoined() {
 
         committed(stale, GROUP).await.unwrap();
         assert_eq!(stage(stale, "next-id", GROUP, 2).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_connected_survivor_does_not_pass_for_new_beside_a_new_instance() {
+    run(FsyncPolicy::Always, async |sim| {
+        let survivor = &mut outlive_restore(&sim).await;
+        let fresh = &mut connect_as(&sim, "app").await;
+        let (member, _) = join(fresh, GROUP).await.unwrap();
+        commit(fresh, &member, 1).await.unwrap();
+        let producer = &mut connect_as(&sim, "producer").await;
+        assert_eq!(stage(producer, "first", GROUP, 4).await, EVICTED);
+        committed(fresh, GROUP).await.unwrap();
+        assert_eq!(stage(producer, "second", GROUP, 4).await, EVICTED);
+        committed(survivor, GROUP).await.unwrap();
+        assert_eq!(stage(producer, "third", GROUP, 2).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_fenced_producer_does_not_pass_for_new_beside_a_new_instance() {
+    run(FsyncPolicy::Always, async |sim| {
+        outlive_restore(&sim).await;
+        sim.sleep(1000).await;
+        let producer = &mut connect_as(&sim, "producer").await;
+        meet_fence(producer, "same-id").await.unwrap();
+        let fresh = &mut connect_as(&sim, "app").await;
+        join(fresh, GROUP).await.unwrap();
+        assert_eq!(stage(producer, "same-id", GROUP, 4).await, EVICTED);
+        committed(fresh, GROUP).await.unwrap();
+        assert_eq!(stage(producer, "same-id", GROUP, 2).await, Ok(()));
     });
 }
 
