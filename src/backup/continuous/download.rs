@@ -131,6 +131,9 @@ impl<'a> Download<'a> {
                 "{error}, so the restore begins at an earlier point"
             ));
         }
+        if !self.is_chosen {
+            stage.check_newest(&snapshot.header)?;
+        }
         self.with_advice(damage::accept_loss(&snapshot.header, self.target))?;
         let holes = self.with_advice(stage.update(self.copy, &snapshot))?;
         Ok((snapshot, holes))

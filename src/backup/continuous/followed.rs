@@ -22,6 +22,8 @@ pub(super) struct Followed {
     pub(super) location: Option<String>,
     /// The time of the last point that was applied in full and has no damage.
     pub(super) time_ms: i64,
+    /// The copy and number of that point.
+    pub(super) point: Option<(String, u64)>,
     /// By the path of the log.
     pub(super) done: HashMap<String, Done>,
 }

@@ -14,6 +14,7 @@ use super::fallback;
 use super::followed::Followed;
 use super::manifest::{Manifest, top_directory};
 use super::parallel::{self, DOWNLOADS};
+use super::point::{Header, exact_time};
 use super::replay::{self, Hole};
 use super::snapshot::{Limit, Snapshot};
 use crate::backup::cut::cluster_id;
@@ -73,8 +74,27 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    pub(super) fn set_time(&mut self, time_ms: i64) -> io::Result<()> {
-        self.state.set_time(&self.dir, time_ms)
+    pub(super) fn set_point(&mut self, header: &Header) -> io::Result<()> {
+        self.state.point = Some((header.copy.clone(), header.number));
+        self.state.set_time(&self.dir, header.time_ms)
+    }
+
+    /// Fails if the store has lost points that the standby has applied. Both the time and the name
+    /// must be earlier, because clocks differ, and the end of a fork may leave an earlier copy.
+    pub(super) fn check_newest(&self, newest: &Header) -> io::Result<()> {
+        if let Some((copy, number)) = &self.state.point
+            && (&newest.copy, newest.number) < (copy, *number)
+            && newest.time_ms < self.state.time_ms
+        {
+            return Err(io::Error::other(format!(
+                "the backup now ends at {}, but the standby has the records up to {}; bring back \
+                 the store's later points, or give up those records by restoring with --copy {}",
+                exact_time(newest.time_ms),
+                exact_time(self.state.time_ms),
+                newest.copy.escape_debug()
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the ranges that the store has lost.

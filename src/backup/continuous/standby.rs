@@ -146,6 +146,7 @@ impl<'a> Standby<'a> {
     fn apply(&mut self, position: &Position<'_>) -> io::Result<()> {
         let copy = Selection::default().find(&position.catalog)?;
         let header = &position.snapshot.header;
+        self.stage.check_newest(header)?;
         if let Some(loss) = damage::loss(header) {
             // Applying the point would delete the records that the broker has lost.
             self.damage = Some(loss.to_owned());
@@ -158,7 +159,7 @@ impl<'a> Standby<'a> {
         let damage = header.damage.as_deref().or(self.stage.damaged_log());
         self.damage = damage.map(str::to_owned);
         if self.damage.is_none() {
-            self.stage.set_time(header.time_ms)?;
+            self.stage.set_point(header)?;
         }
         Ok(())
     }

@@ -432,6 +432,26 @@ fn a_standby_keeps_its_records_if_the_store_is_lost_and_another_cluster_fills_it
     spare.assert_has_log_of(&site);
 }
 
+#[test]
+fn a_standby_keeps_its_records_if_the_store_loses_its_newest_points() {
+    let (site, mut writer, spare) = pair();
+    let (earlier, earlier_ms) = (site.store.state().objects.clone(), last_time(&writer));
+    while last_time(&writer) <= earlier_ms {
+        append(&site, &mut writer, 100);
+    }
+    let mut standby = spare.follow();
+    catch_up(&mut standby).unwrap();
+    site.store.state().objects.clone_from(&earlier);
+    assert_fails(catch_up(&mut standby), "now ends at");
+    drop(standby);
+    assert_fails(spare.restore_here(Selection::default()), "now ends at");
+    spare.assert_has_log_of(&site);
+    spare.assert_completes(Selection {
+        copy: Some(&copy_name(&writer)),
+        at_ms: None,
+    });
+}
+
 /// A flipped bit shows whether the bytes are read. The broker's background check finds such rot.
 #[test]
 fn a_takeover_reads_done_records_only_if_the_saved_state_does_not_apply() {
