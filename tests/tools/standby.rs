@@ -52,6 +52,21 @@ fn a_standby_survives_signals_and_serves_only_after_a_restore_from_its_own_store
 }
 
 #[test]
+fn commands_on_the_files_of_a_standby_do_not_block_its_takeover() {
+    let (dir, store, spare) = (Dir::new(), Dir::new(), Dir::new());
+    let flags = ["--backup", str(&store.data), "--backup-every=100ms"];
+    assert!(Server::start(&dir.data, &flags).stop().success());
+    let follower = Follower::start(&store.data, &spare.data);
+    follower.wait_for_output("the standby is up to date");
+    assert!(follower.stop("TERM").success());
+    let partial = spare.data.join("restore.partial");
+    let err = refusal(&["users", "list", "--data-dir", str(&partial)]);
+    assert!(err.contains("belongs to a standby"), "{err}");
+    let (code, _, err) = tool(&["restore", str(&store.data), str(&spare.data)]);
+    assert_eq!(code, 0, "{err}");
+}
+
+#[test]
 fn following_needs_a_continuous_backup_and_its_newest_point() {
     let (copy, empty, spare) = (Dir::filled(), Dir::new(), Dir::new());
     for folder in ["blocks", "copies"] {

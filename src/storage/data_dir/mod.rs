@@ -142,6 +142,7 @@ impl<F: Fs> DataDir<F> {
     /// # Errors
     /// Where another broker owns the directory, or its format is newer, in words that say what to do; and what the system says.
     pub fn lock(fs: F, root: &Path) -> Result<Self, Error> {
+        restore::check_not_partial(root)?;
         create_with_parents(&fs, root).map_err(|error| match error {
             error if error.is_read_only() => nothing_there(root),
             error => error,

@@ -128,6 +128,17 @@ pub(crate) fn is_standby<F: Fs>(fs: &F, root: &Path) -> bool {
         .unwrap_or(false)
 }
 
+/// Refuses [`RESTORE_PARTIAL`] itself. Its files may be incomplete, and a restore does not resume
+/// once they were opened.
+pub(super) fn check_not_partial(root: &Path) -> Result<(), Error> {
+    if root.ends_with(RESTORE_PARTIAL) {
+        let message = "it belongs to a standby or an unfinished restore; complete that with \
+            `mini-broker restore`, and then use the parent directory";
+        return Err(Error::io("opening", root)(io::Error::other(message)));
+    }
+    Ok(())
+}
+
 /// Refuses a directory that `restore` has not completed.
 pub(super) fn check_complete<F: Fs>(fs: &F, root: &Path) -> Result<(), Error> {
     if fs.exists(&root.join(RESTORE_PARTIAL)).unwrap_or(false) {
