@@ -104,7 +104,7 @@ pub use start::KEEPS_ALL;
 pub(crate) use stored_settings::Purpose;
 pub(crate) use topics::preview::Preview;
 #[cfg(feature = "cli")]
-pub(crate) use upkeep::backup::{BACKUP_ENDS, BackupChannel};
+pub(crate) use upkeep::backup::BackupChannel;
 pub(crate) use usage::ClientSettings;
 
 /// What a broker is started with.

@@ -15,7 +15,7 @@ use crate::storage::data_dir::last_backup::Kind;
 use crate::storage::data_dir::lineage::DIRECTORY_ID;
 use crate::storage::data_dir::{JOURNAL, TOPICS, partition_dir_name};
 
-pub(crate) const BACKUP_ENDS: &str = "backup-ends";
+const BACKUP_ENDS: &str = "backup-ends";
 
 /// A lock, and the file with the broker's response. Backups on one channel wait for each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::broker::BACKUP_ENDS;
+use crate::broker::BackupChannel;
 use crate::fs::mem::MemFs;
 use crate::fs::{Fs, read_file};
 use crate::sim::damage::list;
@@ -54,9 +54,14 @@ async fn back_up(sim: &Sim) {
     }
 }
 
-/// The complete content of [`BACKUP_ENDS`].
+/// The complete content of `backup-ends`.
 fn ends(files: &MemFs) -> Option<String> {
-    let bytes = read_file(files, &Path::new("/data").join(BACKUP_ENDS), 1 << 20).ok()?;
+    let bytes = read_file(
+        files,
+        &Path::new("/data").join(BackupChannel::Copy.response()),
+        1 << 20,
+    )
+    .ok()?;
     Some(String::from_utf8(bytes).unwrap()).filter(|text| text.ends_with("end\n"))
 }
 
