@@ -13,7 +13,7 @@ use super::capture::{self, Files, modified_ns};
 use super::compaction::{self, Deferred};
 use super::damage::IS_OFFLINE;
 use super::entry::Entry;
-use super::gaps::Gaps;
+use super::gaps::{Gaps, vanished_before_stop};
 use super::manifest::{Manifest, top_directory};
 use super::packing::Packer;
 use super::point::Point;
@@ -399,7 +399,7 @@ impl Tracker {
             point,
             stamps,
             deferred,
-            vanished,
+            mut vanished,
             epoch,
         } = changes;
         self.uploaded.retain(|path, _| deferred.covers(path));
@@ -415,10 +415,13 @@ impl Tracker {
                 .find_damaged_file()
                 .and_then(|_| self.find_damaged_file());
         }
+        if self.accepted_epoch == Some(epoch) {
+            vanished.extend(vanished_before_stop(&self.root, &self.manifest, &point));
+        }
         (self.is_restored, self.accepted_epoch) = (false, Some(epoch));
         self.old_point = None;
         self.gaps
-            .update(&self.root, &self.manifest, &point, vanished);
+            .update(&self.root, &self.manifest, &point, &vanished);
         self.damage = self.find_damage();
         Ok(point)
     }

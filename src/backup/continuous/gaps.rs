@@ -39,11 +39,10 @@ impl Gaps {
         root: &Path,
         manifest: &Manifest,
         point: &Point,
-        mut topic_files: Vec<String>,
+        topic_files: &[String],
     ) {
         self.update_missing(root, manifest, point);
-        topic_files.extend(vanished_before_stop(root, manifest, point));
-        self.update_vanished(root, manifest, point, &topic_files);
+        self.update_vanished(root, manifest, point, topic_files);
     }
 
     fn update_missing(&mut self, root: &Path, manifest: &Manifest, point: &Point) {
@@ -183,7 +182,10 @@ impl Gaps {
 }
 
 /// A stopped broker names no ends, but has left a recovery point for each topic that it served.
-fn vanished_before_stop(root: &Path, manifest: &Manifest, point: &Point) -> Vec<String> {
+///
+/// The previous point must be from the same run of the broker. A crash can leave the lines of
+/// topics that an earlier run deleted.
+pub(super) fn vanished_before_stop(root: &Path, manifest: &Manifest, point: &Point) -> Vec<String> {
     if point.removed.is_empty() || !manifest.entries.contains_key(CLEAN_SHUTDOWN) {
         return Vec::new();
     }

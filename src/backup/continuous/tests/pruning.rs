@@ -350,3 +350,20 @@ fn a_finding_of_the_background_check_stops_pruning_until_it_is_repaired() {
     assert_eq!(upkeep(&mut writer, Keep::Days(1)), "");
     assert_eq!(site.copy_numbers(), [2, 3]);
 }
+
+#[test]
+fn a_topic_that_was_deleted_just_before_a_crash_is_no_loss() {
+    let mut site = Site::new();
+    site.ask("PUT old first");
+    site.back_up();
+    site.ask("DELETE old");
+    site.stop();
+    // A crash leaves this line if it precedes the next checkpoint.
+    let path = site.data.join("recovery-point");
+    let lines = fs::read_to_string(&path).unwrap();
+    fs::write(path, format!("{lines}old 0 1\n")).unwrap();
+    site.start();
+    site.stop();
+    assert_eq!(site.back_up().problem(), None);
+    site.assert_restorable();
+}
