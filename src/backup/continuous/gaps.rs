@@ -250,9 +250,14 @@ impl Partition<'_> {
             })
         });
         let segments: Vec<_> = segments.collect();
+        // A cut omits a topic that is deleted meanwhile. The disk may have a new one of that name.
+        let topic_file = format!("{TOPICS}/{}", self.topic);
+        if segments.is_empty() && !self.manifest.entries.contains_key(&topic_file) {
+            return None;
+        }
         let (before, after) = (self.before(&segments), self.after(&segments));
         // Read last, because the topic may be being deleted.
-        let path = self.root.join(TOPICS).join(self.topic);
+        let path = self.root.join(topic_file);
         let Ok(Ok(Some(Found::Topic(topic)))) = Found::read(&DiskFs, &path, self.topic) else {
             return None;
         };

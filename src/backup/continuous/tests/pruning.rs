@@ -6,7 +6,9 @@ use super::bases::flip;
 use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, assert_fails, copy_name, last_time, upkeep, wait_until};
 use crate::backup::continuous::blocks::{self, Sha256};
-use crate::backup::continuous::point::{self, Point, exact_time};
+use crate::backup::continuous::gaps::Gaps;
+use crate::backup::continuous::manifest::Manifest;
+use crate::backup::continuous::point::{self, EndChanges, Point, exact_time};
 use crate::backup::continuous::upkeep::{GARBAGE_MAX, Keep};
 use crate::backup::now_ms;
 use crate::backup::objects::ObjectStore;
@@ -366,4 +368,21 @@ fn a_topic_that_was_deleted_just_before_a_crash_is_no_loss() {
     site.stop();
     assert_eq!(site.back_up().problem(), None);
     site.assert_restorable();
+}
+
+#[test]
+fn a_topic_that_is_recreated_during_a_cut_lacks_no_records() {
+    let site = Site::new();
+    // The ends are those of an earlier `orders` with two partitions, whose files the cut omits.
+    let point = Point {
+        ends: Some(EndChanges {
+            changed: vec![("orders-1".to_owned(), (0, 1, 0, 70))],
+            ..EndChanges::default()
+        }),
+        ..Point::default()
+    };
+    let (mut manifest, mut gaps) = (Manifest::default(), Gaps::default());
+    manifest.apply(&point).unwrap();
+    gaps.update(&site.data, &manifest, &point, &[]);
+    assert_eq!(gaps.describe(), None);
 }
