@@ -278,9 +278,26 @@ impl<'a> Pass<'a> {
         Found::read(&DiskFs, &path, topic).map_err(at(&path))
     }
 
+    /// Also true if a new topic has taken the name since the pass began.
+    fn is_deleted(&self, topic: &Topic<'_>) -> io::Result<bool> {
+        let root = self.root;
+        Ok(match (&topic.state, self.read_topic(topic.name)?) {
+            (Err(_), _) | (_, Err(_)) => false,
+            (Ok(Some(Found::Topic(before))), Ok(Some(Found::Topic(now)))) => {
+                before.id != now.id && now.id != Some(implicit_id(root, topic.name)?)
+            }
+            // Directories without a topic file are damage, which `verify` reports.
+            (Ok(None), Ok(None)) => topic
+                .partitions
+                .iter()
+                .all(|name| !root.join(name).exists()),
+            _ => true,
+        })
+    }
+
     /// Leaves out a topic that was created after the ends were named, or is deleted before it is stored.
     fn add_topic(&mut self, topic: &Topic<'_>, ends: Option<&Ends>) -> io::Result<()> {
-        let (root, first_entry) = (self.root, self.entries.len());
+        let first_entry = self.entries.len();
         let ends = ends.filter(|ends| !ends.whole.contains(topic.name));
         let named = ends.and_then(|ends| ends.topics.get(topic.name));
         let is_new = match (&topic.state, named) {
@@ -303,20 +320,9 @@ impl<'a> Pass<'a> {
                     .map(|(named, (_, number))| {
                         named.partitions.get(&number).copied().unwrap_or_default()
                     });
-                partition::add(self, Path::new(name), end)
+                partition::add(self, topic, Path::new(name), end)
             });
-        let is_deleted = match (&topic.state, self.read_topic(topic.name)?) {
-            (Err(_), _) | (_, Err(_)) => false,
-            (Ok(Some(Found::Topic(before))), Ok(Some(Found::Topic(now)))) => {
-                before.id != now.id && now.id != Some(implicit_id(root, topic.name)?)
-            }
-            // Directories without a topic file are damage, which `verify` reports.
-            (Ok(None), Ok(None)) => topic
-                .partitions
-                .iter()
-                .all(|name| !root.join(name).exists()),
-            _ => true,
-        };
+        let is_deleted = self.is_deleted(topic)?;
         if !is_new && !is_deleted {
             return added;
         }

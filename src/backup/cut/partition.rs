@@ -9,7 +9,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use super::{CutFile, Pass, Role, Stamp};
+use super::{CutFile, Pass, Role, Stamp, Topic};
 use crate::backup::activity;
 use crate::backup::ends::End;
 use crate::backup::files::{
@@ -24,7 +24,12 @@ const ATTEMPTS_MAX: u32 = 3000;
 const BACKOFF: Duration = Duration::from_millis(10);
 
 /// Adds the partition whose directory has the name `dir`.
-pub(super) fn add(pass: &mut Pass<'_>, dir: &Path, end: Option<End>) -> io::Result<()> {
+pub(super) fn add(
+    pass: &mut Pass<'_>,
+    topic: &Topic<'_>,
+    dir: &Path,
+    end: Option<End>,
+) -> io::Result<()> {
     let from = &pass.root.join(dir);
     let found = from.metadata().map_err(at(from))?;
     pass.add_entry(dir, found.clone());
@@ -56,6 +61,10 @@ pub(super) fn add(pass: &mut Pass<'_>, dir: &Path, end: Option<End>) -> io::Resu
                 .keys()
                 .filter(|name| kind(name) == FileKind::Unknown)
                 .try_for_each(|name| pass.add_tree(&dir.join(name)));
+        }
+        // The log of a new topic with this name may never reach the end of the old one.
+        if partition.pass.is_deleted(topic)? {
+            return Err(at(from)(io::Error::other("its topic was deleted")));
         }
         thread::sleep(BACKOFF);
     }

@@ -74,3 +74,41 @@ fn a_partition_is_listed_only_if_more_than_its_last_segment_may_have_changed() {
         assert_eq!(target.pass(root, start), format!("{ALL} notes"));
     }
 }
+
+/// Deletes a topic's file when it gets the log, and reports that log as too short.
+struct Deleter {
+    topic_file: PathBuf,
+    attempts: u32,
+}
+
+impl Target for Deleter {
+    fn has(&self, _: &Path, _: Version) -> bool {
+        false
+    }
+
+    fn store(&mut self, file: &CutFile<'_>) -> io::Result<bool> {
+        if file.role != Role::ActiveLog {
+            return Ok(true);
+        }
+        self.attempts += 1;
+        fs::remove_file(&self.topic_file)?;
+        Ok(false)
+    }
+}
+
+#[test]
+fn a_partition_of_a_deleted_topic_is_not_attempted_again() {
+    let temp = tempfile::tempdir().unwrap();
+    let (root, dir) = (temp.path(), temp.path().join("a-0"));
+    let mut target = Deleter {
+        topic_file: root.join("topics/a"),
+        attempts: 0,
+    };
+    fs::create_dir(root.join(TOPICS)).unwrap();
+    fs::write(&target.topic_file, "partitions=1\n").unwrap();
+    fs::create_dir(&dir).unwrap();
+    fs::write(segment_file(&dir, 0, "log"), "").unwrap();
+    let cut = Pass::run(root, &mut target, None, PassStart::now(root)).unwrap();
+    assert_eq!(target.attempts, 1);
+    assert!(cut.entries.iter().all(|entry| entry.metadata.is_dir()));
+}
