@@ -67,6 +67,14 @@ fn commands_on_the_files_of_a_standby_do_not_block_its_takeover() {
 }
 
 #[test]
+fn a_store_that_cannot_be_read_is_not_taken_for_a_plain_copy() {
+    let (mount, spare) = (Dir::new(), Dir::new());
+    let store = mount.data.join("shop");
+    let err = refusal(&["restore", str(&store), str(&spare.data), "--follow"]);
+    assert!(err.contains("cannot read"), "{err}");
+}
+
+#[test]
 fn following_needs_a_continuous_backup_and_its_newest_point() {
     let (copy, empty, spare) = (Dir::filled(), Dir::new(), Dir::new());
     for folder in ["blocks", "copies"] {

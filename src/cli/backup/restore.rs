@@ -107,6 +107,12 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
             })
         }
         (None, _) => {
+            if let Err(error) = args.copy.read_dir() {
+                return Err(failed(format!(
+                    "cannot read {}: {error}; check the path, its mount and its owner",
+                    args.copy.display()
+                )));
+            }
             return Err(failed(format!(
                 "{} holds no continuous backup, which --follow, --list, --at and --copy need; restore a plain copy by its path",
                 args.copy.display()
