@@ -165,6 +165,9 @@ impl Restore<'_> {
             ..Mark::default()
         };
         partial.seal(&mark, copy)?;
+        if was_standby {
+            partial.keep();
+        }
         partial
             .publish(|staged| {
                 make_usable(staged, existing.filter(|dir| dir.uid() != 0))?;
@@ -173,6 +176,8 @@ impl Restore<'_> {
                 }
                 if was_standby {
                     fs::remove_file(staged.join(FOLLOWED))?;
+                    // After an error, the next run resumes as it does after a kill.
+                    return move_up(staged, dir);
                 }
                 // Some of the files must not pass for a data directory.
                 move_up(staged, dir)
