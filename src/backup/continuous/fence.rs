@@ -12,8 +12,11 @@ use super::identity::{self, Identity, Replacement, State};
 use crate::backup::now_ms;
 use crate::backup::objects::{Location, ObjectStore};
 
-/// A longer pause, beyond the interval of the points, counts as a gap.
-const PAUSE_MAX_MS: i64 = 60_000;
+/// A longer pause between rounds, beyond their interval, is a gap: the machine was frozen.
+const PAUSE_MAX_MS: i64 = 10_000;
+
+/// The same within a round, whose uploads may just be slow.
+const ROUND_MAX_MS: i64 = 60_000;
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -37,8 +40,8 @@ pub(super) struct Fence {
     store: Arc<dyn ObjectStore>,
     location_hash: String,
     interval_ms: i64,
-    /// The last call of [`Self::check`], by the wall clock, which also runs during a suspend.
-    pub(super) active_ms: i64,
+    /// When a gap begins, by the wall clock, which also runs during a suspend.
+    pub(super) deadline_ms: i64,
     /// Set by a gap, until a round succeeds.
     is_in_doubt: bool,
     /// The copies that were last found to include no successor.
@@ -57,7 +60,7 @@ impl Fence {
             store,
             location_hash: identity::hash(location)?,
             interval_ms,
-            active_ms: now_ms(),
+            deadline_ms: 0,
             is_in_doubt: true,
             checked_copies: None,
         })
@@ -65,9 +68,7 @@ impl Fence {
 
     /// After a gap, fails if the directory was replaced or the store cannot be read.
     pub(super) fn check(&mut self) -> io::Result<()> {
-        let now_ms = now_ms();
-        self.is_in_doubt |= now_ms - self.active_ms > self.interval_ms + PAUSE_MAX_MS;
-        self.active_ms = now_ms;
+        self.renew_deadline(ROUND_MAX_MS);
         if !self.is_in_doubt {
             return Ok(());
         }
@@ -82,6 +83,13 @@ impl Fence {
     pub(super) fn end_round(&mut self, has_succeeded: bool) {
         self.is_in_doubt = !has_succeeded;
         self.checked_copies = None;
+        self.renew_deadline(PAUSE_MAX_MS);
+    }
+
+    fn renew_deadline(&mut self, allowance_ms: i64) {
+        let now_ms = now_ms();
+        self.is_in_doubt |= now_ms > self.deadline_ms;
+        self.deadline_ms = now_ms + self.interval_ms + allowance_ms;
     }
 
     /// Fails if an earlier check has found a successor in this location.

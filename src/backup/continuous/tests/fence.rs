@@ -12,10 +12,14 @@ use crate::backup::objects::{Location, ObjectStore};
 
 const REPLACED: &str = "has been replaced";
 
+/// So long that a slow test is no pause.
+const INTERVAL_MS: i64 = 3_600_000;
+
 fn fenced_writer(site: &Site) -> Writer {
     let location = Location::Path("memory".into());
     let mut writer = site.writer().unwrap();
-    writer.fence = Some(Fence::new(&site.data, &location, site.store.clone(), 10_000).unwrap());
+    writer.fence =
+        Some(Fence::new(&site.data, &location, site.store.clone(), INTERVAL_MS).unwrap());
     writer
 }
 
@@ -85,7 +89,7 @@ fn after_a_start_an_outage_or_a_pause_a_replaced_writer_stores_nothing() {
         old.ask("PUT orders unsent");
         match gap {
             "start" => writer = fenced_writer(&old),
-            "pause" => writer.fence.as_mut().unwrap().active_ms -= 71_000,
+            "pause" => writer.fence.as_mut().unwrap().deadline_ms -= INTERVAL_MS + 10_001,
             _ => {
                 old.store.fail("", Fate::Refused);
                 assert_fails(writer.round(NOW), "down");
