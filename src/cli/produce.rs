@@ -569,10 +569,20 @@ fn chosen_partitioner(
 
 /// rpk and kaf write a header as `name:value`.
 fn header_warning(header: &str) -> Option<String> {
-    let (name, value) = header.split_once(':').filter(|_| !header.contains('='))?;
+    let (name, value) = header
+        .split_once(':')
+        .filter(|(name, _)| !name.contains('='))?;
+    let stored = match header.split_once('=') {
+        // A name such as `ce:time` is intended, unlike one cut from a URL or at base64's padding.
+        Some((name, rest)) if !matches!(rest, "" | "=") && !name.contains([' ', '?']) => {
+            return None;
+        }
+        Some((name, _)) => format!("named '{}'", quoted(name.as_bytes())),
+        None => "of that name with a null value".to_owned(),
+    };
     let [name, value] = [name, value.trim_start()].map(|text| quoted(text.as_bytes()));
     Some(format!(
-        "-H '{}' stores a header of that name with a null value; for a value, write -H '{name}={value}'",
+        "-H '{}' stores a header {stored}; if the colon ends the name, write -H '{name}={value}'",
         quoted(header.as_bytes())
     ))
 }
@@ -640,5 +650,17 @@ impl Lines {
             line = plain.unwrap_or(text);
         }
         Ok(Some(line))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::header_warning;
+
+    #[test]
+    fn a_colon_before_padded_base64_gets_a_warning() {
+        let warning = header_warning("auth:YQ==").expect("a warning");
+        assert!(warning.contains("-H 'auth=YQ=='"), "{warning}");
+        assert_eq!(header_warning("time=09:30"), None);
     }
 }
