@@ -12,7 +12,7 @@ use super::cells::timestamp_json;
 use super::decoder::Part;
 use super::doubt::{Cause, Doubt};
 use super::literal::{Kind, Literal};
-use super::path::{Walk, unquote, value_length};
+use super::path::{Walk, unquote, value_length, values_at};
 use super::text::Prefilter;
 use super::view::{Content, Encoding, Form, Highlight, View};
 
@@ -45,6 +45,10 @@ impl Operator {
         )
     }
 
+    fn is_equality(self) -> bool {
+        matches!(self, Self::Equal | Self::NotEqual)
+    }
+
     pub(super) fn tests_presence(self) -> bool {
         matches!(self, Self::Exists | Self::Missing)
     }
@@ -58,6 +62,8 @@ pub(super) struct Evidence<'v> {
     exists: bool,
     has_string: bool,
     has_object: bool,
+    /// A string that was compared with a number, and could be the name of an enum's value.
+    enum_name: Option<String>,
     /// With the start of the value that caused it.
     pub(super) doubt: Option<(Cause, String)>,
 }
@@ -82,9 +88,14 @@ impl Condition {
     ) -> Self {
         let is_spelled_out = match operator {
             Operator::Equal => {
-                matches!(literal.kind, Kind::Text | Kind::Verbatim) && literal.base64.is_none()
+                matches!(literal.kind, Kind::Text | Kind::Verbatim)
+                    && literal.base64.is_none()
+                    && literal.json.is_none()
+                    && !literal.is_null()
             }
-            Operator::Contains => !literal.text.contains('\\'),
+            Operator::Contains => {
+                !literal.text.contains('\\') && !matches!(literal.kind, Kind::Pattern)
+            }
             _ => false,
         };
         let required = if is_spelled_out { &*literal.text } else { "" };
@@ -191,7 +202,10 @@ impl Condition {
             let json = content.map_or(&[][..], |content| content.bytes);
             let mut evidence = if path.is_empty() {
                 self.examine_whole(content, skips_objects, scratch)
-            } else if encoding == Encoding::Avro || self.prefilter.may_match(json, scratch) {
+            } else if encoding == Encoding::Avro
+                || self.prefilter.may_match(json, scratch)
+                || self.literal.is_word && may_have_number(json, path)
+            {
                 self.examine_field(json, path, skips_objects, scratch)
             } else {
                 Evidence::default()
@@ -202,7 +216,12 @@ impl Condition {
         match encoding {
             Encoding::Avro => self.examine_avro(&mut read),
             Encoding::Protobuf if !path.is_empty() && !self.operator.tests_presence() => {
-                let decoded = read(Form::Defaults, false);
+                let mut decoded = read(Form::Defaults, false);
+                if decoded.found.is_none()
+                    && let Some(name) = decoded.enum_name.take()
+                {
+                    decoded.doubt = Some((Cause::EnumName, name));
+                }
                 // An export pads the fraction of a timestamp.
                 let Literal { text, kind, .. } = &self.literal;
                 let may_be_padded = matches!(kind, Kind::Verbatim) && text.contains(".0");
@@ -262,16 +281,73 @@ impl Condition {
     ) -> Evidence<'v> {
         let mut evidence = Evidence::default();
         let accepts = |value: &[u8]| {
+            self.note_other_type(value, &mut evidence);
             !(skips_objects && value.starts_with(b"{"))
                 && self.accepts_json(value, &mut evidence, scratch)
         };
         let range = Walk { json, accepts }.find(path);
+        let range = range.or_else(|| self.equals_list(json, path).then_some(0..json.len()));
+        if evidence.exists
+            && (range.is_none() || self.operator.is_ordering())
+            && self.may_mean_field(json, path)
+        {
+            evidence.doubt = Some((Cause::LiteralIsField, String::new()));
+        }
         evidence.found = range.map(|range| Highlight::new(json, range, false));
         let is_like_json = matches!(json.trim_ascii_start(), [b'{', ..] | [b'[', b'{', ..]);
         if !evidence.exists && is_like_json && value_length(json).is_none() {
             evidence.doubt = Some((Cause::InvalidJson, quoted(json)));
         }
         evidence
+    }
+
+    /// Notes a field whose type keeps it from ever being equal to the literal.
+    fn note_other_type(&self, json: &[u8], evidence: &mut Evidence<'_>) {
+        match (json, &self.literal.kind) {
+            // Not for `!=`, which is the way to exclude text such as `n/a` from numbers.
+            ([b'-' | b'0'..=b'9', ..], _)
+                if self.operator == Operator::Equal && self.literal.is_word =>
+            {
+                evidence.doubt = Some((Cause::LiteralNotNumber, quoted(json)));
+            }
+            ([b'"', name @ .., b'"'], Kind::Number(_)) if is_enum_name(name) => {
+                evidence.enum_name = Some(quoted(name));
+            }
+            _ => {}
+        }
+    }
+
+    /// An export writes several values at one path as an array.
+    fn equals_list(&self, json: &[u8], path: &[String]) -> bool {
+        if !self.operator.is_equality() || self.literal.json.is_none() {
+            return false;
+        }
+        let values = values_at(json, path);
+        let mut list = Vec::new();
+        crate::json::list(values.as_slice(), &mut list, |value, list| {
+            list.extend(value)
+        });
+        !values.is_empty() && self.literal.equals_json(&list)
+    }
+
+    /// Whether the literal names a field that could give another result than its text does.
+    fn may_mean_field(&self, json: &[u8], path: &[String]) -> bool {
+        let steps = self.literal.text.split('.');
+        let is_in_json = |step: &str| memmem::find(json, step.as_bytes()).is_some();
+        if !self.literal.is_word || !steps.clone().take(2).all(is_in_json) {
+            return false;
+        }
+        let other_path: Vec<String> = steps.map(str::to_owned).collect();
+        let other = values_at(json, &other_path);
+        let is_numeric = |value: &[u8]| matches!(value, [b'-' | b'0'..=b'9', ..]);
+        let is_comparable = |first: &[u8]| {
+            let own = values_at(json, path);
+            own == other || is_numeric(first) && own.iter().any(|value| is_numeric(value))
+        };
+        other_path != path
+            && other.first().is_some_and(|first| {
+                first.as_slice() != b"null" && (self.operator.is_ordering() || is_comparable(first))
+            })
     }
 
     fn accepts_json(
@@ -287,6 +363,10 @@ impl Condition {
         let is_search = matches!(self.operator, Operator::Contains | Operator::NotContains);
         match json {
             b"null" => self.accepts(None, evidence, scratch),
+            b"NaN" if self.literal.is_null() => self.operator.is_equality(),
+            [b'[' | b'{', ..] if self.operator.is_equality() && self.literal.equals_json(json) => {
+                true
+            }
             // The elements of an array are tried one by one.
             [b'[', ..] if is_ordering || is_search => false,
             // Python writes it for missing text too.
@@ -327,11 +407,25 @@ impl Condition {
             }),
         };
         evidence.exists = true;
+        if !is_accepted && !bytes.is_empty() {
+            cause = cause.or_else(|| self.other_reading(bytes));
+        }
         // An accepted element decides for its array, whatever the earlier ones were.
         if is_accepted || evidence.doubt.is_none() {
             evidence.doubt = cause.map(|cause| (cause, quoted(bytes)));
         }
         is_accepted
+    }
+
+    /// Why the user may have meant to accept a value that was rejected.
+    fn other_reading(&self, value: &[u8]) -> Option<Cause> {
+        match (self.operator, &self.literal.kind) {
+            (_, Kind::Pattern) => Some(Cause::Pattern),
+            (Operator::Equal | Operator::AtMost, _) | (Operator::NotEqual, Kind::Time(_)) => {
+                self.literal.spans(value).then_some(Cause::WithinPeriod)
+            }
+            _ => None,
+        }
     }
 
     /// Highlights a whole key, value or header that was accepted, or the text that it contains.
@@ -343,6 +437,26 @@ impl Condition {
             Highlight::new(value.bytes, 0..value.bytes.len(), value.is_shown_as_hex())
         })
     }
+}
+
+fn is_enum_name(text: &[u8]) -> bool {
+    text.first().is_some_and(u8::is_ascii_alphabetic)
+        && text
+            .iter()
+            .all(|it| it.is_ascii_alphanumeric() || *it == b'_')
+        && !matches!(text, b"NaN" | b"Infinity")
+}
+
+/// A quick test for a number after the last name of the path.
+fn may_have_number(json: &[u8], path: &[String]) -> bool {
+    let name = path.last().map_or("", String::as_str);
+    work::charge(json.len() / 4);
+    memmem::find_iter(json, name.as_bytes()).any(|at| match json.get(at + name.len()..) {
+        Some([b'"', b':', rest @ ..]) => {
+            matches!(rest.trim_ascii_start(), [b'-' | b'0'..=b'9', ..])
+        }
+        _ => false,
+    })
 }
 
 /// A quick test for a field named `key` or `value`. It does not decode the value of a record that

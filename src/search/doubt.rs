@@ -8,6 +8,14 @@ pub(super) enum Cause {
     NotTime,
     LiteralNotNumber,
     LiteralNotTime,
+    /// A word on the right side is also the name of a field, which could give another result.
+    LiteralIsField,
+    Pattern,
+    OtherUnit,
+    Alphabetical,
+    WithinPeriod,
+    EnumName,
+    NotNull,
     GuessedUnit,
     Binary,
     Object,
@@ -42,10 +50,31 @@ impl Doubt<'_> {
                 format!("{name} is '{value}', which is not a date such as 2026-01-31; {as_text}")
             }
             Cause::LiteralNotNumber => format!(
-                "{name} is the number {value}, but '{literal}' is neither a number nor a time; write it as 1234.5, 2026-01-31 or -1h"
+                "{name} is the number {value}, but '{literal}' is neither a number nor a time; write it as 1234.5, 2026-01-31 or -1h, or find text with = and quotes"
             ),
             Cause::LiteralNotTime => format!(
                 "{name} is the time {value}, but '{literal}' is not a time; write it as 2026-01-31, 2026-01-31 14:00 or -1h"
+            ),
+            Cause::LiteralIsField => format!(
+                "'{literal}' was read as text, because a filter cannot compare two fields; compare them in a CSV export, or put the text in quotes"
+            ),
+            Cause::Pattern => format!(
+                "'{literal}' was read as plain text, because a filter has no patterns; write `{name} contains A or {name} contains B`, or put the text in quotes after contains or ="
+            ),
+            Cause::OtherUnit => format!(
+                "{name} is '{value}', which does not have the unit of '{literal}'; write a condition in each unit of the field, and join them with 'or'"
+            ),
+            Cause::Alphabetical => format!(
+                "{name} is '{value}', which was compared with '{literal}' alphabetically, not by its numbers; {as_text}"
+            ),
+            Cause::WithinPeriod => format!(
+                "{name} is {value}, but '{literal}' does not stand for a whole period; write a range, as in `{name} >= 2026-01-31 and {name} < 2026-02-01`"
+            ),
+            Cause::EnumName => format!(
+                "{name} is '{value}', which is not a number; compare an enum by name, as in `{name} = {value}`, or put text in quotes"
+            ),
+            Cause::NotNull => format!(
+                "{name} is '{value}', which is not null; add `or {name} = {value}`, or `and {name} != {value}`"
             ),
             Cause::GuessedUnit => format!(
                 "{name} is {value}, which was read as a time since 1970, but its unit is unclear; compare it with a number"

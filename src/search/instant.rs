@@ -4,7 +4,7 @@ use crate::api::units::DURATIONS;
 use crate::timestamp;
 
 const SECOND: i128 = 1_000_000_000;
-const DAY: i128 = 86_400 * SECOND;
+pub(super) const DAY: i128 = 86_400 * SECOND;
 
 const MONTHS: &str =
     "january february march april may june july august september october november december";
@@ -75,12 +75,16 @@ pub(super) fn resembles_date(text: &str) -> bool {
 /// Whether both begin with a year and have their digits in the same places, as `2026/01/31` and
 /// `2025/12/01 14:00` do. Their alphabetical order is then that of time.
 pub(super) fn sort_as_text(left: &str, right: &str) -> bool {
+    left.bytes().take_while(u8::is_ascii_digit).count() == 4 && have_same_shape(left, right)
+}
+
+/// Whether they differ only in the values of digits, as far as the shorter one goes.
+pub(super) fn have_same_shape(left: &str, right: &str) -> bool {
     let shape = |byte: u8| if byte.is_ascii_digit() { b'0' } else { byte };
     let common = left.len().min(right.len());
     let splits_number = |text: &str| text.as_bytes().get(common).is_some_and(u8::is_ascii_digit);
     let mut pairs = left.bytes().zip(right.bytes());
-    left.bytes().take_while(u8::is_ascii_digit).count() == 4
-        && pairs.all(|(left, right)| shape(left) == shape(right))
+    pairs.all(|(left, right)| shape(left) == shape(right))
         && !splits_number(left)
         && !splits_number(right)
 }

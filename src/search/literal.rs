@@ -4,13 +4,15 @@ use std::cmp::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
 
-use crate::timestamp;
+use crate::{timestamp, work};
 
 use super::decimal::Decimal;
 use super::doubt::Cause;
 use super::instant;
 use super::path::value_length;
+use super::quantity;
 use super::text::{Needle, fold_case, parse_hex};
 use super::view::Content;
 
@@ -25,6 +27,8 @@ pub(super) enum Kind {
     Text,
     /// Text that is matched as it is written.
     Verbatim,
+    /// Text that may be meant as a pattern, such as `a|b`.
+    Pattern,
 }
 
 impl Kind {
@@ -53,6 +57,10 @@ pub(super) struct Literal {
     pub(super) needle: Needle,
     /// The bytes that an export writes as this text.
     pub(super) base64: Option<Vec<u8>>,
+    /// The array or object that the text spells.
+    pub(super) json: Option<Value>,
+    /// Whether it is text without quotes, other than a name for a missing or infinite number.
+    pub(super) is_word: bool,
     hex: Option<Vec<u8>>,
     is_quoted: bool,
 }
@@ -63,7 +71,13 @@ impl Literal {
             || text.starts_with(['{', '[']) && value_length(text.as_bytes()) == Some(text.len());
         let keeps_spaces = is_quoted && (!is_json || text.trim() != text);
         let base64 = text.strip_prefix("base64:");
+        let json = serde_json::from_str::<Value>(&text).ok();
+        let json = json.filter(|json| json.is_array() || json.is_object());
+        let names = ["null", "NaN", "NaT", "Infinity", "-Infinity"];
+        let is_special = json.is_some() || names.iter().any(|it| it.eq_ignore_ascii_case(&text));
         Self {
+            is_word: matches!(kind, Kind::Text) && !is_quoted && !is_special,
+            json,
             kind,
             needle: Needle::with_spacing(&text, keeps_spaces),
             base64: base64.and_then(|digits| STANDARD.decode(digits).ok()),
@@ -75,6 +89,30 @@ impl Literal {
 
     pub(super) fn is_null(&self) -> bool {
         !self.is_quoted && self.text.eq_ignore_ascii_case("null")
+    }
+
+    /// Whether both are the same array or object, whatever their spacing and escapes.
+    pub(super) fn equals_json(&self, json: &[u8]) -> bool {
+        self.json.as_ref().is_some_and(|own| {
+            work::charge(json.len() * JSON_WORK_PER_BYTE);
+            serde_json::from_slice::<Value>(json).is_ok_and(|value| value == *own)
+        })
+    }
+
+    /// Whether this is a month, day or hour, and the value is a time within it.
+    pub(super) fn spans(&self, value: &[u8]) -> bool {
+        let time = || {
+            let text = str::from_utf8(value).ok()?;
+            timestamp::parse(text).or_else(|| instant::of_number(text).map(|(time, _)| time))
+        };
+        if self.text.len() == DATE_BYTES
+            && let Some(start) = timestamp::parse(&self.text)
+        {
+            return time().is_some_and(|time| (start..start + instant::DAY).contains(&time));
+        }
+        value.starts_with(self.text.as_bytes())
+            && instant::of_period(&self.text).is_some()
+            && time().is_some()
     }
 
     /// How the value compares with this. Sets `doubt` if they have no order, or an uncertain one.
@@ -91,7 +129,11 @@ impl Literal {
             (_, None) => self.order_of_text(value),
         };
         // CSV and Python write these for a missing value.
-        *doubt = order.err().filter(|_| !matches!(value, "" | "NaN"));
+        *doubt = order.err().filter(|_| !matches!(value, "" | "NaN" | "NaT"));
+        // This order is right for ids, so it still decides.
+        if *doubt == Some(Cause::Alphabetical) {
+            return Some(self.alphabetical_order(value));
+        }
         order.ok()
     }
 
@@ -120,8 +162,14 @@ impl Literal {
                 None => Err(Cause::NotTime),
             },
             (Kind::OtherDate, None) => as_text().ok_or(Cause::NotTime),
-            _ if value == "NaN" || is_formatted_number(&self.text) => Err(Cause::NotNumber),
-            _ => Ok(self.alphabetical_order(value)),
+            _ if matches!(value, "NaN" | "NaT") => Err(Cause::NotNumber),
+            _ => match quantity::compare(value, &self.text) {
+                Some(order) => Ok(order),
+                None if is_formatted_number(&self.text) => Err(Cause::NotNumber),
+                None if quantity::is_duration_or_size(&self.text) => Err(Cause::OtherUnit),
+                None if quantity::are_misaligned(value, &self.text) => Err(Cause::Alphabetical),
+                None => Ok(self.alphabetical_order(value)),
+            },
         }
     }
 
@@ -138,6 +186,7 @@ impl Literal {
         let bytes = Some(value.bytes);
         if self.hex.as_deref() == bytes && value.is_shown_as_hex()
             || self.base64.as_deref() == bytes
+            || !self.is_quoted && self.equals_json(value.bytes)
         {
             return true;
         }
@@ -150,7 +199,8 @@ impl Literal {
                     return number.compare(own).is_eq();
                 }
                 let is_similar = is_formatted_number(value) || matches!(value, "true" | "false");
-                *doubt = is_similar.then_some(Cause::NotNumber);
+                let as_time = timestamp::parse(value).map(|_| Cause::LiteralNotTime);
+                *doubt = is_similar.then_some(Cause::NotNumber).or(as_time);
                 false
             }
             Kind::Time(own) if Decimal::parse(value).is_some() => {
@@ -167,10 +217,17 @@ impl Literal {
                 *doubt = Some(Cause::LiteralNotTime);
                 false
             }
-            _ => !self.is_null() && self.alphabetical_order(value).is_eq(),
+            _ if self.is_null() => {
+                *doubt = matches!(value, "NaN" | "NaT").then_some(Cause::NotNull);
+                false
+            }
+            _ => self.alphabetical_order(value).is_eq(),
         }
     }
 }
+
+/// The work of parsing one byte into a tree.
+const JSON_WORK_PER_BYTE: usize = 16;
 
 const DATE_BYTES: usize = "2026-01-31".len();
 

@@ -11,6 +11,7 @@ mod filter;
 mod instant;
 mod literal;
 mod path;
+mod quantity;
 mod syntax;
 #[cfg(feature = "cli")]
 mod table;

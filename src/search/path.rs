@@ -102,6 +102,24 @@ fn after_name<'p>(name: &[u8], path: &'p [String]) -> Option<&'p [String]> {
     }
 }
 
+/// The JSON of each value at a path.
+pub(super) fn values_at(json: &[u8], path: &[String]) -> Vec<Vec<u8>> {
+    if path.is_empty() {
+        return vec![json.to_vec()];
+    }
+    let (mut values, mut end) = (Vec::new(), json.as_ptr());
+    let accepts = |value: &[u8]| {
+        // After an array, the walk also offers its elements.
+        if value.as_ptr() >= end {
+            values.push(value.to_vec());
+            end = value.as_ptr_range().end;
+        }
+        false
+    };
+    Walk { json, accepts }.find(path);
+    values
+}
+
 /// A search for the first value at a path that `accepts` takes.
 pub(super) struct Walk<'a, A> {
     pub(super) json: &'a [u8],

@@ -79,6 +79,15 @@ fn split_at_dots(names: &[String]) -> Vec<String> {
     steps
 }
 
+/// Whether the text looks like a regular expression, a glob or a pattern of SQL's `LIKE`.
+fn resembles_pattern(text: &str) -> bool {
+    let stem = text.strip_suffix(['$', '%']);
+    text.len() > 1
+        && (text.contains(['|', '*'])
+            || text.starts_with(['^', '%'])
+            || stem.is_some_and(|stem| stem.ends_with(char::is_alphabetic)))
+}
+
 #[derive(Clone, Copy)]
 struct Parser<'a> {
     rest: &'a str,
@@ -221,7 +230,7 @@ impl<'a> Parser<'a> {
         let subject = self.subject()?;
         let written = start.strip_suffix(self.rest).unwrap_or(start).trim();
         let name = written.replace(['"', '\''], "");
-        let Some(&(_, operator)) = OPERATORS.iter().find(|(token, _)| self.take(token)) else {
+        let Some(&(token, operator)) = OPERATORS.iter().find(|(token, _)| self.take(token)) else {
             let mut error =
                 self.expected("=, !=, <, <=, >, >=, contains, not contains, exists or missing");
             if self.rest.contains(RESERVED) {
@@ -234,7 +243,10 @@ impl<'a> Parser<'a> {
         } else {
             self.literal()?
         };
+        // In other languages, `~` takes a regular expression in quotes.
+        let is_pattern = (!is_quoted || token.ends_with('~')) && resembles_pattern(&text);
         let kind = match operator {
+            _ if is_pattern && !operator.is_ordering() => Kind::Pattern,
             Operator::Equal | Operator::NotEqual if !is_quoted => Kind::of(&text),
             _ if operator.is_ordering() => Kind::of_bound(&text, now_ms),
             _ => Kind::Verbatim,

@@ -12,7 +12,7 @@ use super::cells::{
 };
 use super::condition::Subject;
 use super::decoder::Part;
-use super::path::{Walk, unquote};
+use super::path::{unquote, values_at};
 use super::syntax::parse_subject;
 use super::view::Content;
 
@@ -81,23 +81,6 @@ impl Column {
         }
         self.is_found = true;
     }
-}
-
-fn values_at(json: &[u8], path: &[String]) -> Vec<Vec<u8>> {
-    if path.is_empty() {
-        return vec![json.to_vec()];
-    }
-    let (mut values, mut end) = (Vec::new(), json.as_ptr());
-    let accepts = |value: &[u8]| {
-        // After an array, the walk also offers its elements.
-        if value.as_ptr() >= end {
-            values.push(value.to_vec());
-            end = value.as_ptr_range().end;
-        }
-        false
-    };
-    Walk { json, accepts }.find(path);
-    values
 }
 
 #[derive(Default)]

@@ -270,3 +270,11 @@ fn avro_matches_both_as_exported_and_as_decoded() {
         assert_eq!(search(no).err, nothing, "{no}");
     }
 }
+
+#[test]
+fn a_protobuf_enum_compared_with_a_number_gets_a_hint() {
+    let schema = r#"syntax = "proto3"; message R { E e = 1; } enum E { NEW = 0; PAID = 1; }"#;
+    let broker = broker_with_schema("s.proto", schema, r#"{"e":"PAID"}"#);
+    let done = consume(&broker, &["--filter", "e = 1"]);
+    assert!(done.err.contains("e = PAID"), "{done:?}");
+}

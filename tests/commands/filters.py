@@ -2,7 +2,8 @@
 """Compares random filters with DuckDB's queries over the export of JSON, Avro and Protobuf topics.
 
 `consume` and the search route must both find DuckDB's rows. They must also count as unjudged
-exactly the rows for which SQL's three-valued logic gives NULL, where only a failed cast is NULL.
+exactly the rows for which SQL's three-valued logic gives NULL, where only a failed cast is NULL,
+or a time that a date rejects although it is on that day.
 
 Run it with `.ci/run filters`. It takes SEED, FRESH and LONG, as the other random tests do.
 """
@@ -117,6 +118,13 @@ def in_random_zone(cell: str) -> str:
     return datetime.fromisoformat(cell).replace(tzinfo=UTC).astimezone(zone).isoformat(random.choice("T "))
 
 
+def with_day_unjudged(sql: str, column: str, operator: str, literal: str) -> str:
+    day = literal.strip('"')
+    if operator not in ("=", "<=") or not re.fullmatch(r"\d{4}-\d\d-\d\d", day):
+        return sql
+    return f"({sql} OR starts_with(coalesce({column}, ''), '{day}') AND NULL)"
+
+
 def random_condition(topic: str, cells: dict[str, list[str]]) -> tuple[str, str]:
     """A condition, as a filter and in SQL."""
     name, kind = random.choice(list(COLUMNS.items()))
@@ -133,12 +141,14 @@ def random_condition(topic: str, cells: dict[str, list[str]]) -> tuple[str, str]
         literal = json.dumps(cell) if kind == "TIMESTAMP" else cell
         # Null differs from every value, but an unset Protobuf field is absent.
         if_null = operator == "!=" and topic != "proto"
-        return f"{name} {operator} {literal}", f"coalesce({column} {operator} '{cell}', {if_null})"
+        sql = f"coalesce({column} {operator} '{cell}', {if_null})"
+        return f"{name} {operator} {literal}", with_day_unjudged(sql, column, operator, literal)
     operator, literal = random.choice(ORDERINGS), cell
     if kind == "TIMESTAMP":
         operator, literal = random.choice(["=", *ORDERINGS]), random.choice([cell, in_random_zone(cell)])
     comparison = f"try_cast({column} AS {kind}) {operator} '{cell}'::{kind}"
-    return f"{name} {operator} {literal}", f"(coalesce({column}, '') NOT IN ('', 'NaN') AND {comparison})"
+    sql = f"(coalesce({column}, '') NOT IN ('', 'NaN') AND {comparison})"
+    return f"{name} {operator} {literal}", with_day_unjudged(sql, column, operator, literal)
 
 
 def by_duckdb(sql: str) -> tuple[list[int], int]:
