@@ -33,12 +33,12 @@ pub(crate) enum Prepared {
 pub(crate) fn prepare(
     dir: &Path,
     location: &Location,
-    store: Arc<dyn ObjectStore>,
+    store: &Arc<dyn ObjectStore>,
     console: Console,
 ) -> io::Result<Prepared> {
     refuse_standby(dir)?;
     if !is_empty(dir)? {
-        if let Some(prepared) = check_owner(dir, location, Arc::clone(&store), console)? {
+        if let Some(prepared) = check_owner(dir, location, Arc::clone(store), console)? {
             return Ok(prepared);
         }
         if !unused::clear(dir)? {
@@ -52,7 +52,7 @@ pub(crate) fn prepare(
             dir.display()
         ));
     }
-    let catalog = Catalog::read(&*store).map_err(|error| unknown_state(&error))?;
+    let catalog = Catalog::read(&**store).map_err(|error| unknown_state(&error))?;
     if catalog.is_empty() {
         return Ok(Prepared::NoBackup);
     }
@@ -66,7 +66,7 @@ pub(crate) fn prepare(
         is_at_startup: true,
         console,
     };
-    download::restore(&*store, &catalog, Selection::default(), &target).map_err(|error| {
+    download::restore(&**store, &catalog, Selection::default(), &target).map_err(|error| {
         io::Error::other(format!("{error}. To use --at, --copy or --allow-damage, run `mini-broker restore` before you start the broker"))
     })?;
     Ok(Prepared::Restored)

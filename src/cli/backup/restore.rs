@@ -23,6 +23,7 @@ use crate::{sys, timestamp};
 /// Never overwrites data, and does not change the backup. It also takes copies that an older version, cp or a snapshot made.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "switches")]
 pub(in crate::cli) struct Args {
     /// The backup: a directory, or `s3://BUCKET/PREFIX`
     #[arg(value_name = "COPY")]

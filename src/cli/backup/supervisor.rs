@@ -96,7 +96,7 @@ impl BackupFlags {
                 check_outside(path, dir)?;
             }
             let store = location.open(self.access.into(), Reserve(0))?;
-            continuous::prepare(dir, &location, store, LOG)
+            continuous::prepare(dir, &location, &store, LOG)
         };
         let prepared =
             prepare().map_err(|error| failed(format!("--backup {location}: {error}")))?;

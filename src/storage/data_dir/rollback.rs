@@ -107,6 +107,7 @@ impl<F: Fs> DataDir<F> {
 }
 
 #[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
 mod tests {
     use super::Rollback;
 

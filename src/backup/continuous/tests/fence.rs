@@ -65,7 +65,8 @@ fn the_note_survives_an_empty_listing_and_holds_for_its_location_alone() {
     take_over(&old);
     assert_fails(old.prepare(), REPLACED);
     let other = Location::Path("other".into());
-    prepare(&old.data, &other, Arc::new(Memory::default()), CONSOLE).unwrap();
+    let store: Arc<dyn ObjectStore> = Arc::new(Memory::default());
+    prepare(&old.data, &other, &store, CONSOLE).unwrap();
     old.store.remove_all("");
     assert_fails(old.prepare(), REPLACED);
 }

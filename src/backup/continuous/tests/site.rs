@@ -229,7 +229,7 @@ impl Site {
         prepare(
             &self.data,
             &Location::Path("memory".into()),
-            self.store.clone(),
+            &(self.store.clone() as Arc<_>),
             CONSOLE,
         )
         .map(|prepared| prepared == Prepared::Restored)
