@@ -24,6 +24,12 @@ const LARGEST_TOPICS: usize = 3;
 /// A trim is advised only if it frees more than this fraction of its topic.
 const USEFUL_TRIM_DIVISOR: u64 = 4;
 
+/// Deleting records is advised only if that can give appends this fraction of the disk, ...
+const USEFUL_ROOM_DIVISOR: u64 = 1000;
+
+/// ... or this many bytes.
+const USEFUL_ROOM_BYTES_MAX: u64 = 16 << 20;
+
 impl<F: Fs> Store<F> {
     /// The free and total bytes of the disk, if it is full or nearly full.
     pub(super) fn low_space(&self) -> Option<(u64, u64)> {
@@ -45,15 +51,18 @@ impl<F: Fs> Store<F> {
         } else {
             "full"
         };
+        let room = (total / USEFUL_ROOM_DIVISOR).min(USEFUL_ROOM_BYTES_MAX);
+        let needed = min_free.saturating_sub(free).saturating_add(room);
         Some(format!(
             "the disk is {state}: {} of {} is free{limit}. {}",
             format_bytes(free),
             format_bytes(total),
-            self.disk_space_advice()
+            self.disk_space_advice(needed)
         ))
     }
 
-    fn disk_space_advice(&self) -> String {
+    /// Advises no deletion if the users' topics together have less than `needed` bytes.
+    fn disk_space_advice(&self, needed: u64) -> String {
         let mut sizes = Vec::new();
         for topic in self.topics.iter() {
             let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
@@ -66,14 +75,18 @@ impl<F: Fs> Store<F> {
         }
         sizes.order_by_key(|&(bytes, _)| Reverse(bytes));
         let total = format_bytes(sizes.iter().map(|&(bytes, _)| bytes).sum());
-        sizes.truncate(LARGEST_TOPICS);
         let names: Vec<_> = sizes
             .iter()
+            .take(LARGEST_TOPICS)
             .map(|&(bytes, topic)| format!("{} ({})", topic.name, format_bytes(bytes)))
             .collect();
+        sizes.retain(|(_, topic)| {
+            !is_internal(&topic.name) && !is_state_topic(topic.name.as_bytes())
+        });
+        let deletable: u64 = sizes.iter().map(|&(bytes, _)| bytes).sum();
         let remedy = sizes
-            .iter()
-            .find(|(_, topic)| !is_internal(&topic.name) && !is_state_topic(topic.name.as_bytes()))
+            .first()
+            .filter(|_| deletable >= needed)
             .map(|&(bytes, topic)| format!(". {}", self.space_remedy(topic, bytes)));
         format!(
             "Topics use {total}; the largest: {}. Add space or delete other files{}",

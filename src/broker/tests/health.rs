@@ -41,6 +41,26 @@ fn a_large_disk_is_nearly_full_20_gib_above_min_free_bytes() {
     );
 }
 
+#[test]
+fn no_deletion_is_advised_that_cannot_let_writes_resume() {
+    const MIN_FREE_BYTES: u64 = 10 << 20;
+    for (record_bytes, missing_bytes, is_advised) in [
+        (1, 0, false),
+        (500_000, 600_000, false),
+        (500_000, 100_000, true),
+    ] {
+        let mut rig = Rig::with(Settings {
+            min_free_bytes: MIN_FREE_BYTES,
+            ..settings(FsyncPolicy::Always)
+        });
+        rig.put("a", &"x".repeat(record_bytes));
+        let capacity = rig.mem.used_bytes() + MIN_FREE_BYTES - missing_bytes;
+        rig.mem.set_capacity(Some(capacity));
+        let warning = disk_warning(&rig).unwrap();
+        assert_eq!(warning.contains("topics trim"), is_advised, "{warning}");
+    }
+}
+
 /// The health one second later, when a test write is due.
 fn next_health(rig: &mut Rig) -> Result<(), String> {
     rig.later(Duration::from_secs(1));
