@@ -105,7 +105,8 @@ impl<F: Fs> Store<F> {
             )
         };
         let trim = |kept: u64, before: &str, effect: &str| {
-            let start = |log: &Log<F>| log.high_watermark().saturating_sub_unsigned(kept);
+            // The command counts back from the first open transaction.
+            let start = |log: &Log<F>| log.last_stable_offset().saturating_sub_unsigned(kept);
             let freed: u64 = logs().map(|log| log.bytes_freed_by_trim(start(log))).sum();
             let command = command(&format!("trim --before {before}"));
             (freed > bytes / USEFUL_TRIM_DIVISOR).then(|| {

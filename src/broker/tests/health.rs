@@ -1,6 +1,7 @@
 //! What the broker reports about its disk.
 
 use super::*;
+use crate::record::{ProducerEpoch, Record};
 
 fn disk_warning(rig: &Rig) -> Option<String> {
     let mut warnings = rig.broker.warnings(rig.now()).into_iter();
@@ -59,6 +60,38 @@ fn no_deletion_is_advised_that_cannot_let_writes_resume() {
         let warning = disk_warning(&rig).unwrap();
         assert_eq!(warning.contains("topics trim"), is_advised, "{warning}");
     }
+}
+
+#[test]
+fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create(
+        "a",
+        1,
+        &[("record.version", "3"), ("segment.bytes", "65536")],
+    );
+    let put_eight = |rig: &mut Rig| {
+        for _ in 0..8 {
+            rig.put("a", &"x".repeat(40_000));
+        }
+    };
+    put_eight(&mut rig);
+    let now_ms = rig.now().wall_ms;
+    let producer = ProducerEpoch { id: 7, epoch: 0 };
+    let record = Record {
+        timestamp: now_ms,
+        key: None,
+        value: None,
+        headers: &[],
+    };
+    let log = &mut rig.broker.store.partitions.iter_mut().next().unwrap().log;
+    log.append_transactional(producer, [record].into_iter(), now_ms)
+        .unwrap();
+    put_eight(&mut rig);
+    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    let warning = disk_warning(&rig).unwrap();
+    let command = "mini-broker topics trim --before latest a";
+    assert_eq!(warning.split('`').nth(1), Some(command), "{warning}");
 }
 
 /// The health one second later, when a test write is due.
