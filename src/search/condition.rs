@@ -325,7 +325,7 @@ impl Condition {
         let values = values_at(json, path);
         let mut list = Vec::new();
         crate::json::list(values.as_slice(), &mut list, |value, list| {
-            list.extend(value)
+            list.extend(value);
         });
         !values.is_empty() && self.literal.equals_json(&list)
     }
