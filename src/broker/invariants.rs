@@ -26,6 +26,47 @@ impl<F: Fs> Broker<F> {
             }
         }
         store.waiters.fetches.check_invariants();
+        self.check_store_totals();
+        self.groups.check_invariants();
+        self.transactions.check_invariants();
+        // Suspended coordinators may lack any state. Their reload adopts the open transactions.
+        if !self.is_suspended() {
+            self.check_open_transactions();
+        }
+    }
+
+    fn check_store_totals(&self) {
+        let (topics, partitions) = (&self.store.topics, &self.store.partitions);
+        assert_eq!(
+            partitions.len() as usize,
+            partitions.iter().count(),
+            "partitions are miscounted"
+        );
+        let bytes: usize = topics.iter().map(|it| it.overrides.text_bytes()).sum();
+        assert_eq!(topics.text_bytes(), bytes, "replica lists are miscounted");
+        let producers: usize = partitions.iter().map(|it| it.log.producer_count()).sum();
+        let bound = self.store.context.producers.get();
+        assert!(
+            producers <= bound,
+            "producers={producers} exceeds its upper bound of {bound}"
+        );
+    }
+
+    /// A transaction that the coordinator does not know would block committed reads forever.
+    fn check_open_transactions(&self) {
+        for key in self.store.partitions.keys() {
+            let Some(log) = self.store.log(key) else {
+                continue;
+            };
+            for open in log.open_transactions() {
+                let (topic, number) = self.store.place(key);
+                let partition = (topic.into(), number);
+                assert!(
+                    self.transactions.will_end(open.producer, &partition),
+                    "{topic}/{number} has {open:?}, which the coordinator does not know"
+                );
+            }
+        }
     }
 
     /// Whether anything can wake the connection.

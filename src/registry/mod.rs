@@ -129,3 +129,10 @@ impl Registry {
         )
     }
 }
+
+#[cfg(test)]
+impl Registry {
+    pub(crate) fn check_invariants(&self) {
+        self.replica.state.check_invariants();
+    }
+}

@@ -416,3 +416,17 @@ impl State {
         }
     }
 }
+
+#[cfg(test)]
+impl State {
+    pub(super) fn check_invariants(&self) {
+        let versions = || self.subjects.values().flat_map(BTreeMap::values);
+        assert_eq!(
+            self.by_id.len(),
+            versions().count(),
+            "schema versions are miscounted"
+        );
+        let bytes: usize = versions().map(|version| version.bytes).sum();
+        assert_eq!(self.bytes, bytes, "the bytes of schemas are miscounted");
+    }
+}

@@ -94,6 +94,11 @@ impl Shared {
     pub(crate) fn recycle(&mut self, session: &mut Session<impl Fs>) {
         session.outbox.release(&mut self.spare_buffers);
     }
+
+    #[cfg(all(test, feature = "schemas"))]
+    pub(crate) fn check_invariants(&self) {
+        self.registry.check_invariants();
+    }
 }
 
 /// What the event loop lends to a session.

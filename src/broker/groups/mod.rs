@@ -442,3 +442,6 @@ fn names_from<'a, N: Ord + ?Sized, V>(
     let entries = map.range::<N, _>((Bound::Included(first), Bound::Unbounded));
     entries.map(|(name, _)| &**name)
 }
+
+#[cfg(test)]
+mod invariants;

@@ -4,6 +4,8 @@
 //! decision, if it has one. The request is answered after that. If a marker cannot be stored, the id refuses requests until a retry succeeds.
 //! If a state log fails, all ids do, until they are reloaded.
 
+#[cfg(test)]
+mod invariants;
 mod limits;
 mod requests;
 #[cfg(test)]

@@ -256,6 +256,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     #[cfg(test)]
     pub(crate) fn check_invariants(&self) {
         self.broker.check_invariants();
+        #[cfg(feature = "schemas")]
+        self.shared.check_invariants();
         let connections = || self.table.connections().map(|(_, connection)| connection);
         let accounts = connections().map(|connection| &connection.account);
         self.table.memory.check_invariants(accounts);

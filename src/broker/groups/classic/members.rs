@@ -309,6 +309,12 @@ impl Members {
         self.index.assignment_bytes
     }
 
+    /// Unlike [`Self::iter`], this counts as no work.
+    #[cfg(test)]
+    pub(super) fn has_parked(&self) -> bool {
+        self.by_id.values().any(|member| member.parked.is_some())
+    }
+
     /// Panics unless the index equals one that is built from scratch.
     #[cfg(test)]
     pub(super) fn assert_indexed(&self) {

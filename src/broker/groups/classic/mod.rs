@@ -10,6 +10,8 @@
 
 pub(in crate::broker) mod consumer_protocol;
 mod group;
+#[cfg(test)]
+mod invariants;
 mod join;
 mod members;
 pub(super) mod migration;

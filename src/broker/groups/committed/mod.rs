@@ -522,5 +522,7 @@ pub(super) struct Entry {
 }
 
 #[cfg(test)]
+mod invariants;
+#[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test may panic")]
 mod tests;

@@ -256,3 +256,6 @@ impl HeartbeatGroups {
         &mut self.shared.changes
     }
 }
+
+#[cfg(test)]
+mod invariants;

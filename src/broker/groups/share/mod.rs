@@ -521,3 +521,6 @@ impl<'a> GroupView<'a> for ShareView<'a> {
         self.kafka.as_ref()?.empty_since()
     }
 }
+
+#[cfg(test)]
+mod invariants;

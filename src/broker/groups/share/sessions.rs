@@ -115,3 +115,14 @@ fn not_found() -> RequestError {
         "the member has no share session; open one with epoch 0",
     )
 }
+
+#[cfg(test)]
+impl Sessions {
+    pub(super) fn check_invariants(&self) {
+        let partitions: usize = self.by_key.values().map(|it| it.partitions.len()).sum();
+        assert_eq!(
+            self.partitions, partitions,
+            "the partitions of share sessions are miscounted"
+        );
+    }
+}

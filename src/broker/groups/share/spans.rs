@@ -264,3 +264,24 @@ impl Spans {
 fn first_from<K: Ord + Copy>(index: &BTreeSet<(K, Place)>, key: K) -> Option<(K, Place)> {
     index.range((key, Place::default())..).next().copied()
 }
+
+#[cfg(test)]
+impl Spans {
+    /// Recounts the memory, and checks that every span is available or has a timer.
+    pub(super) fn check_invariants(&self) {
+        for (&place, span) in &self.all {
+            let is_scheduled = match span.state {
+                State::Available => self.available.contains(&place),
+                State::Locked(Lock { until, .. }) | State::Delayed { until } => {
+                    self.timers.contains(&(until, place))
+                }
+                State::Failed { due, .. } => self.failed.contains(&(due, place)),
+            };
+            assert!(is_scheduled, "{span:?} at {place:?} is not scheduled");
+        }
+        let scheduled = self.available.len() + self.timers.len() + self.failed.len();
+        assert_eq!(scheduled, self.all.len(), "a removed span is scheduled");
+        let bytes: usize = self.all.values().map(Span::bytes).sum();
+        assert_eq!(self.bytes, bytes, "the memory of spans is miscounted");
+    }
+}
