@@ -4,7 +4,7 @@ use super::{assert_none, sources};
 
 #[test]
 fn the_repository_is_one_package() {
-    let directories = [".ci", "benches", "docs", "src", "tests"].iter();
+    let directories = [".ci", ".github", "benches", "docs", "src", "tests"].iter();
     let manifests = directories.flat_map(|directory| sources(directory, "/Cargo.toml"));
     let found: Vec<String> = manifests.map(|manifest| manifest.path).collect();
     assert_none(
