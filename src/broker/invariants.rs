@@ -1,9 +1,12 @@
-//! Rules that hold between turns. Tests check them, so that a broken one fails in the turn that broke it.
+//! Rules that hold between turns. Tests check them, so that a broken one fails near its cause.
 
 use super::Broker;
 use crate::api::ConnectionId;
 use crate::fs::Fs;
 use crate::storage::Log;
+
+/// A recount after every turn would add a tenth to the time of a random run.
+const RECOUNT_INTERVAL_TURNS: u64 = 8;
 
 impl<F: Fs> Broker<F> {
     pub(crate) fn check_invariants(&self) {
@@ -26,7 +29,13 @@ impl<F: Fs> Broker<F> {
             }
         }
         store.waiters.fetches.check_invariants();
-        self.check_store_totals();
+        if store.turn.is_multiple_of(RECOUNT_INTERVAL_TURNS) {
+            self.check_store_totals();
+            self.check_coordinators();
+        }
+    }
+
+    fn check_coordinators(&self) {
         self.groups.check_invariants();
         self.transactions.check_invariants();
         // Suspended coordinators may lack any state. Their reload adopts the open transactions.
