@@ -57,12 +57,12 @@ impl<F: Fs> Store<F> {
             "the disk is {state}: {} of {} is free{limit}. {}",
             format_bytes(free),
             format_bytes(total),
-            self.disk_space_advice(needed)
+            self.disk_space_advice(free, needed)
         ))
     }
 
     /// Advises no deletion if the users' topics together have less than `needed` bytes.
-    fn disk_space_advice(&self, needed: u64) -> String {
+    fn disk_space_advice(&self, free: u64, needed: u64) -> String {
         let mut sizes = Vec::new();
         for topic in self.topics.iter() {
             let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
@@ -87,7 +87,7 @@ impl<F: Fs> Store<F> {
         let remedy = sizes
             .first()
             .filter(|_| deletable >= needed)
-            .map(|&(bytes, topic)| format!(". {}", self.space_remedy(topic, bytes)));
+            .map(|&(bytes, topic)| format!(". {}", self.space_remedy(topic, bytes, free)));
         format!(
             "Topics use {total}; the largest: {}. Add space or delete other files{}",
             names.join(", "),
@@ -96,7 +96,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// How to free the space of a topic that has `bytes`, and what that deletes.
-    fn space_remedy(&self, topic: &Topic, bytes: u64) -> String {
+    fn space_remedy(&self, topic: &Topic, bytes: u64, free: u64) -> String {
         let logs = || self.logs_of(topic);
         let command = |words: &str| {
             shell_command(
@@ -104,6 +104,14 @@ impl<F: Fs> Store<F> {
                 topic.name.as_bytes(),
             )
         };
+        let deletion = format!(
+            "`{}` frees {} and deletes the topic with all its records",
+            command("delete"),
+            format_bytes(bytes)
+        );
+        if self.context.checkpoints.lacks_room_to_create(free) {
+            return format!("A trim needs 1 MiB of free space on this file system. {deletion}");
+        }
         let trim = |kept: u64, before: &str, effect: &str| {
             // The command counts back from the first open transaction.
             let start = |log: &Log<F>| log.last_stable_offset().saturating_sub_unsigned(kept);
@@ -131,11 +139,8 @@ impl<F: Fs> Store<F> {
         if remedies.is_empty() {
             return format!(
                 "An open transaction or a read-only partition keeps a trim of {} from freeing \
-                 space; see `mini-broker transactions list`. `{}` frees {} and deletes the topic \
-                 with all its records",
-                topic.name,
-                command("delete"),
-                format_bytes(bytes)
+                 space; see `mini-broker transactions list`. {deletion}",
+                topic.name
             );
         }
         format!("Or give up records, read or not: {}", remedies.join("; "))

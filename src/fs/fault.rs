@@ -338,6 +338,10 @@ where
         self.inner.boot_id()
     }
 
+    fn needs_room_to_create(&self, path: &Path) -> bool {
+        self.inner.needs_room_to_create(path)
+    }
+
     fn total_bytes(&self, path: &Path) -> Option<u64> {
         self.inner.total_bytes(path)
     }

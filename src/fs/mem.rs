@@ -64,6 +64,7 @@ struct State {
     pending: RefCell<Vec<DirOperation>>,
     locks: RefCell<HashSet<PathBuf>>,
     capacity: Cell<Option<u64>>,
+    needs_room_to_create: Cell<bool>,
     bytes_read: Cell<u64>,
     syncs: Cell<u64>,
     power_cuts: Cell<u64>,
@@ -126,6 +127,12 @@ impl MemFs {
     /// is there already stays.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state.capacity.set(bytes);
+    }
+
+    /// Reports from now on, as XFS does, that creating a file needs free space.
+    #[cfg(test)]
+    pub(crate) fn set_needs_room_to_create(&self) {
+        self.state.needs_room_to_create.set(true);
     }
 
     /// Bytes that all files together take: whole pages.
@@ -431,6 +438,10 @@ impl Fs for MemFs {
 
     fn boot_id(&self) -> Option<String> {
         Some(self.state.power_cuts.get().to_string())
+    }
+
+    fn needs_room_to_create(&self, _: &Path) -> bool {
+        self.state.needs_room_to_create.get()
     }
 
     fn total_bytes(&self, _: &Path) -> Option<u64> {

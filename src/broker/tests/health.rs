@@ -63,6 +63,26 @@ fn no_deletion_is_advised_that_cannot_let_writes_resume() {
 }
 
 #[test]
+fn no_trim_is_advised_without_room_for_the_files_that_it_creates() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.put("a", &"x".repeat(500_000));
+    // The reserve is still the small one that 0.7.0 made.
+    rig.mem.set_needs_room_to_create();
+    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    let warning = disk_warning(&rig).unwrap();
+    assert!(!warning.contains("topics trim"), "{warning}");
+    assert!(warning.contains("topics delete a`"), "{warning}");
+
+    rig.mem.set_capacity(None);
+    let checkpoints = &rig.broker.store.context.checkpoints;
+    checkpoints.remove_spare().unwrap();
+    checkpoints.ensure_spare().unwrap();
+    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    let warning = disk_warning(&rig).unwrap();
+    assert!(warning.contains("topics trim"), "{warning}");
+}
+
+#[test]
 fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
     let mut rig = Rig::new(FsyncPolicy::Always);
     rig.create(

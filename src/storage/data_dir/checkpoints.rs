@@ -27,6 +27,9 @@ const SPARE_BYTES: u64 = 64 * 1024;
 /// snapshots that are written between the removal of `spare` and an operator's trim.
 const CREATION_BYTES: u64 = 4 << 20;
 
+/// With less free space than this, such a file system may refuse to create a file.
+const CREATION_BYTES_MIN: u64 = 1 << 20;
+
 /// The work of rewriting one byte of a text file.
 const TEXT_BYTE_COST: usize = 8;
 
@@ -467,6 +470,16 @@ impl<F: Fs> Checkpoints<F> {
         // Not synced: a spare that a power cut takes is made again by the next start.
         self.has_spare.set(true);
         Ok(())
+    }
+
+    /// Whether the disk is too full to create a file, even after the removal of `spare`.
+    pub(crate) fn lacks_room_to_create(&self, free_bytes: u64) -> bool {
+        if !self.fs.needs_room_to_create(&self.root) {
+            return false;
+        }
+        let spare = self.fs.open(&self.root.join(SPARE), OpenMode::Read);
+        let spare_bytes = spare.and_then(|file| file.len()).unwrap_or(0);
+        free_bytes + spare_bytes < CREATION_BYTES_MIN
     }
 
     /// Makes `spare` large enough for a file of about this size. If that fails, no further append is accepted until it succeeds.
