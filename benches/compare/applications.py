@@ -104,7 +104,7 @@ class Subject:
         shape = (load.producers, load.groups, load.rate, seconds, load.codec, load.linger_ms, self.peer.process.pid, *options)
         client = os.path.join(os.path.dirname(self.peer.files["client"]), "application")
         meter = jit.Meter(self.peer.process.pid)
-        output, _ = processes.client([client, self.peer.address(), topic, *map(str, shape)], self.raw)
+        output, _ = processes.client([client, self.peer.address(), topic, *map(str, shape)], self.raw, seconds=seconds + 300)
         return {**processes.last_json(output), **meter.figures()}
 
     def busy_disk(self) -> Result:
