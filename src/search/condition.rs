@@ -91,6 +91,7 @@ impl Condition {
                 matches!(literal.kind, Kind::Text | Kind::Verbatim)
                     && literal.base64.is_none()
                     && literal.json.is_none()
+                    && literal.time.is_none()
                     && !literal.is_null()
             }
             Operator::Contains => {
@@ -215,6 +216,17 @@ impl Condition {
         };
         match encoding {
             Encoding::Avro => self.examine_avro(&mut read),
+            Encoding::Protobuf if path.is_empty() && self.operator == Operator::Contains => {
+                let mut stored = read(Form::Standard, false);
+                if stored.found.is_none() && read(Form::Defaults, false).found.is_some() {
+                    stored.doubt = Some((Cause::DefaultValue, String::new()));
+                }
+                stored
+            }
+            // An export has null for an unset field.
+            Encoding::Protobuf if self.operator.is_equality() && self.literal.is_null() => {
+                read(Form::Table, false)
+            }
             Encoding::Protobuf if !path.is_empty() && !self.operator.tests_presence() => {
                 let mut decoded = read(Form::Defaults, false);
                 if decoded.found.is_none()
@@ -245,8 +257,17 @@ impl Condition {
         if exported.found.is_some() || exported.exists && !may_differ {
             return exported;
         }
-        let decoded = read(form, exported.exists && !exported.has_object);
-        if decoded.exists { decoded } else { exported }
+        let mut decoded = read(form, exported.exists && !exported.has_object);
+        if !decoded.exists {
+            return exported;
+        }
+        // Comparing the number of a time settles neither of these.
+        let remaining = exported.doubt.filter(|(cause, _)| {
+            *cause == Cause::QuotedTime
+                || *cause == Cause::LiteralNotTime && self.literal.is_like_year()
+        });
+        decoded.doubt = remaining.or(decoded.doubt);
+        decoded
     }
 
     fn examine_whole<'v>(
@@ -421,6 +442,9 @@ impl Condition {
     fn other_reading(&self, value: &[u8]) -> Option<Cause> {
         match (self.operator, &self.literal.kind) {
             (_, Kind::Pattern) => Some(Cause::Pattern),
+            (Operator::Equal, Kind::Verbatim) if self.literal.is_same_time(value) => {
+                Some(Cause::QuotedTime)
+            }
             (Operator::Equal | Operator::AtMost, _) | (Operator::NotEqual, Kind::Time(_)) => {
                 self.literal.spans(value).then_some(Cause::WithinPeriod)
             }

@@ -14,7 +14,9 @@ pub(super) enum Cause {
     OtherUnit,
     Alphabetical,
     WithinPeriod,
+    QuotedTime,
     EnumName,
+    DefaultValue,
     NotNull,
     GuessedUnit,
     Binary,
@@ -69,6 +71,12 @@ impl Doubt<'_> {
             ),
             Cause::WithinPeriod => format!(
                 "{name} is {value}, but '{literal}' does not stand for a whole period; write a range, as in `{name} >= 2026-01-31 and {name} < 2026-02-01`"
+            ),
+            Cause::QuotedTime => format!(
+                "{name} is {value}, the same time as '{literal}' in another notation; leave out the quotes to compare times"
+            ),
+            Cause::DefaultValue => format!(
+                "'{literal}' is only in a field with its default value, which Protobuf does not store; compare that field with ="
             ),
             Cause::EnumName => format!(
                 "{name} is '{value}', which is not a number; compare an enum by name, as in `{name} = {value}`, or put text in quotes"

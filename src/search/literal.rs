@@ -61,6 +61,8 @@ pub(super) struct Literal {
     pub(super) json: Option<Value>,
     /// Whether it is text without quotes, other than a name for a missing or infinite number.
     pub(super) is_word: bool,
+    /// The date and time that the text spells, even if it is compared as text.
+    pub(super) time: Option<i128>,
     hex: Option<Vec<u8>>,
     is_quoted: bool,
 }
@@ -81,6 +83,7 @@ impl Literal {
             kind,
             needle: Needle::with_spacing(&text, keeps_spaces),
             base64: base64.and_then(|digits| STANDARD.decode(digits).ok()),
+            time: date_and_time(&text),
             hex: parse_hex(&text),
             is_quoted,
             text,
@@ -97,6 +100,15 @@ impl Literal {
             work::charge(json.len() * JSON_WORK_PER_BYTE);
             serde_json::from_slice::<Value>(json).is_ok_and(|value| value == *own)
         })
+    }
+
+    pub(super) fn is_like_year(&self) -> bool {
+        matches!(self.text.parse::<u16>(), Ok(1900..2200))
+    }
+
+    /// Whether the value is this date and time, in any ISO notation.
+    pub(super) fn is_same_time(&self, value: &[u8]) -> bool {
+        self.time.is_some() && self.time == str::from_utf8(value).ok().and_then(date_and_time)
     }
 
     /// Whether this is a month, day or hour, and the value is a time within it.
@@ -230,6 +242,10 @@ impl Literal {
 const JSON_WORK_PER_BYTE: usize = 16;
 
 const DATE_BYTES: usize = "2026-01-31".len();
+
+fn date_and_time(text: &str) -> Option<i128> {
+    timestamp::parse(text).filter(|_| text.len() > DATE_BYTES)
+}
 
 fn order_of_epoch(number: &str, other: i128, doubt: &mut Option<Cause>) -> Option<Ordering> {
     let Some((time, is_plausible)) = instant::of_number(number) else {

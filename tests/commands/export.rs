@@ -158,6 +158,8 @@ fn protobuf_defaults_are_exported_and_compared_but_still_missing() {
         ("n < 1", "01"),
         ("paid missing", "0"),
         ("tip != 5", "1"),
+        ("tip = null", "0"),
+        ("tip != null", "1"),
     ] {
         let found = consume(&broker, &["--filter", filter, "--decode", "--format", "%o"]);
         assert_eq!(found.good(), offsets, "{filter}");
@@ -277,4 +279,26 @@ fn a_protobuf_enum_compared_with_a_number_gets_a_hint() {
     let broker = broker_with_schema("s.proto", schema, r#"{"e":"PAID"}"#);
     let done = consume(&broker, &["--filter", "e = 1"]);
     assert!(done.err.contains("e = PAID"), "{done:?}");
+}
+
+#[test]
+fn a_search_for_a_protobuf_default_gets_a_hint() {
+    let schema = r#"syntax = "proto3"; message R { E e = 1; } enum E { NEW = 0; PAID = 1; }"#;
+    let broker = broker_with_schema("s.proto", schema, r#"{"e":"NEW"}"#);
+    let done = consume(&broker, &["--filter", "value contains NEW"]);
+    assert!(done.err.contains("its default value"), "{done:?}");
+}
+
+#[test]
+fn an_avro_time_compared_with_a_year_or_a_quoted_time_gets_a_hint() {
+    let schema = r#"{"type":"record","name":"R","fields":[
+        {"name":"at","type":{"type":"long","logicalType":"timestamp-micros"}}]}"#;
+    let broker = broker_with_schema("s.avsc", schema, r#"{"at":"2019-03-23T20:21:09Z"}"#);
+    for (filter, hint) in [
+        ("at < 2020", "'2020' is not a time"),
+        ("at = '2019-03-23T20:21:09Z'", "leave out the quotes"),
+    ] {
+        let done = consume(&broker, &["--filter", filter]);
+        assert!(done.err.contains(hint), "{done:?}");
+    }
 }
