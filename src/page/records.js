@@ -58,12 +58,13 @@ function summary(/** @type {Search} */ { found, covered, remaining, isEnd }, /**
 }
 
 /** What a search could not cover, and the usual reason why a filter finds nothing. */
-const omissions = (/** @type {Search} */ { offline, lost, covered, unjudged, found, isEnd }, /** @type {Query} */ query) => [
+const omissions = (/** @type {Search} */ { offline, lost, covered, unjudged, unseenFields, found, isEnd }, /** @type {Query} */ query) => [
   offline.length > 0 && `Offline partitions are not shown: ${offline.join(', ')}.`,
   ...new Set(lost.slice(0, 5).map(({ partition, from, to }) => `Offsets ${count(from)} to ${count(to - 1)} of partition ${partition} are damaged or already deleted.`)),
   lost.length > 5 && 'More offsets are missing.',
   covered.undecoded > 0 && isFiltered(query) && `${many(covered.undecoded, 'record')} could not be decoded, so only the bytes were searched.`,
   unjudged && `The filter could not judge ${many(Math.max(covered.unjudged, 1), 'record')}, such as ${unjudged.partition} / ${unjudged.offset}: ${unjudged.reason}.`,
+  covered.records > 0 && unseenFields?.length && `No searched record has the field ${unseenFields.join(' or ')}.`,
   query.filter && !unjudged && !query.follow && isEnd && found === 0 && 'No record matches. Note that a field needs its full path, such as payment.status, in the right case, and that Key as and Value as decide how bytes are read.',
   !query.follow && isEnd && found === 0 && CONDITION.test(query.search ?? '') && 'Search looks for this as text. To compare a field, type the condition into Filter.',
 ].filter(Boolean).join(' ');

@@ -28,6 +28,8 @@ export class Search {
   covered = { records: 0, bytes: 0, undecoded: 0, unjudged: 0 };
   /** @type {{ partition: number, offset: number, reason: string }?} A record that the filter could not judge. */
   unjudged = null;
+  /** @type {string[]?} The filter's fields that no record has had so far. */
+  unseenFields = null;
   /** @type {{ partition: number, from: number, to: number }[]} */
   lost = [];
   /** @type {number[]} */
@@ -58,6 +60,9 @@ export class Search {
     Object.assign(this, { cursor: next, isEnd: end, remaining, offline, lost: this.lost.concat(lost) });
     this.follow ??= response.follow;
     this.unjudged ??= response.unjudged;
+    /** @type {string[]} */
+    const unseen = response.unseen_fields ?? [];
+    this.unseenFields = (this.unseenFields ?? unseen).filter((name) => unseen.includes(name));
     this.found += records.length;
     for (const name of /** @type {const} */ (['records', 'bytes', 'undecoded', 'unjudged'])) this.covered[name] += covered[name];
     return records;

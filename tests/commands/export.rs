@@ -222,6 +222,11 @@ fn a_mistaken_filter_is_explained() {
         typo.contains("field 'b.c'") && !typo.contains("'a'"),
         "{typo}"
     );
+    let response = get(&broker, "search?filter=a%3D1%20or%20b.c%3D2");
+    assert!(
+        response.contains(r#""unseen_fields":["b.c"]"#),
+        "{response}"
+    );
     let unquoted = consume(&broker, &["--filter", "a = Trinidad and Tobago"]).err;
     assert!(unquoted.contains("in double quotes"), "{unquoted}");
 }

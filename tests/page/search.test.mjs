@@ -125,6 +125,13 @@ test('a filter reads JSON with NaN, and reports the records that it could not ju
   await page.getByText("could not judge 1 record, such as 0 / 1: amount is '<b>9</b>'").waitFor();
 });
 
+test('a misspelt field is named although another condition finds records', async () => {
+  await broker.say('PUT orders {"id":7,"amount":9}');
+  await open('#/topic/orders/records');
+  await enter('Filter', 'id = 7 or amuont > 5');
+  await page.getByText('No searched record has the field amuont.').waitFor();
+});
+
 test('a header that is a binary integer is shown, filtered and found as its number', async () => {
   await broker.produce('orders', 'first', 'x', [['attempts', Buffer.from('00000003', 'hex')]]);
   await broker.produce('orders', 'second', 'x', [['attempts', Buffer.from('00000000000000c8', 'hex')]]);

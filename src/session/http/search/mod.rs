@@ -20,7 +20,7 @@ use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
 use crate::record::{Isolation, StoredRecord};
-use crate::search::{Highlight, Row, View};
+use crate::search::{Field, Highlight, Row, View};
 use crate::session::request::{Event, Pending, WORK_PER_BYTE};
 use crate::session::target;
 use crate::work::{self, Budget};
@@ -112,6 +112,8 @@ struct Search {
     covered: Covered,
     /// The partition and offset of a record that the filter could not judge, and the reason.
     unjudged: Option<(u32, i64, String)>,
+    /// The filter's fields that no record of this request has had.
+    unseen_fields: Vec<Field>,
     lost: Vec<(u32, Range<i64>)>,
 }
 
@@ -150,6 +152,7 @@ impl Search {
             .fetch_allowance("")
             .and_then(|bytes| usize::try_from(bytes).ok());
         let search = Self {
+            unseen_fields: query.fields(),
             query,
             plan,
             scans: Vec::new(),
@@ -258,6 +261,7 @@ impl Search {
                 let view = View::new(partition, stored.offset, stored.record, decoders);
                 #[cfg(feature = "schemas")]
                 let view = view.with_schemas(&schemas);
+                self.unseen_fields.retain(|field| !field.is_in(&view));
                 let mut highlights = Vec::new();
                 let result = query.evaluate(&view, cursor, &mut highlights, &mut self.scratch);
                 if let Some(doubt) = result.doubt {
@@ -323,6 +327,9 @@ impl Search {
                     example.number("partition", *partition);
                     example.number("offset", *offset).text("reason", reason);
                 });
+            }
+            if !self.unseen_fields.is_empty() {
+                object.texts("unseen_fields", self.unseen_fields.iter().map(Field::name));
             }
             if let Some(follow) = &mut self.plan.follow {
                 follow.filter = cursor.filter;

@@ -11,7 +11,9 @@ use crate::api::{
 };
 use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::search::{Decoder, Filter, Highlight, Judgement, Meanings, Needle, View, parse_filter};
+use crate::search::{
+    Decoder, Field, Filter, Highlight, Judgement, Meanings, Needle, View, parse_filter,
+};
 use crate::session::http::Input;
 use crate::session::http::fault::Fault;
 use crate::session::http::parameters::{self, Value};
@@ -144,6 +146,11 @@ impl Query {
         let mut unused = FilterState::default();
         let state = cursor.filter.as_mut().unwrap_or(&mut unused);
         filter.judge(view, &mut state.meanings, highlights, scratch)
+    }
+
+    /// The fields that the filter needs a record to have.
+    pub(super) fn fields(&self) -> Vec<Field> {
+        self.filter.as_ref().map_or_else(Vec::new, Filter::fields)
     }
 
     /// All offsets of the selected partitions, in order.
