@@ -1,6 +1,6 @@
 // Elements. Text from users goes through `shown` or `textContent`, never through markup.
 
-import { pieces, shell } from './format.js';
+import { pieces, shell, toTopic } from './format.js';
 
 const SVG = 'http://www.w3.org/2000/svg';
 
@@ -119,9 +119,10 @@ export const miniBroker = (words, names = []) => {
 };
 
 /** The title of a topic, with the ways between its views. */
-export function heading(title, here, current, partition = 0) {
+export function heading(/** @type {string} */ topic, current, partition = 0) {
+  const here = toTopic(topic);
   const tabs = { Overview: here, Records: `${here}/records`, Explain: `${here}/explain`, Files: `${here}/${partition}` };
-  return h('div.title', {}, h('h1', {}, ...title),
+  return h('div.title.tabbed', {}, h('h1', {}, shown(topic)),
     h('nav', { 'aria-label': 'Topic' }, ...Object.entries(tabs).map(([name, href]) => h('a', { href, 'aria-current': name === current && 'page' }, name))));
 }
 

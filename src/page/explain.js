@@ -5,7 +5,7 @@ import { answerSection } from './answer.js';
 import { Refusal, insist } from './api.js';
 import { h, heading, notice, put, shown } from './dom.js';
 import { factTable, finding, foldedSection, message, suggestedCommand } from './findings.js';
-import { ago, count, groupLabel, many, time, toGroup, toTopic, unescaped } from './format.js';
+import { ago, count, groupLabel, many, time, toGroup, unescaped } from './format.js';
 import { topology } from './topology.js';
 
 /**
@@ -71,7 +71,7 @@ function sections(/** @type {Explanation} */ { findings, writers, readers, group
 export function explain({ main, parts: [, name], signal }) {
   const [says, answer, status, content] = [notice(), answerSection({ topic: name }), h('span.quiet', { role: 'status' }), h('div')];
   const again = h('button.copy', { type: 'button', onclick: load }, 'Refresh');
-  const title = heading([shown(name)], toTopic(name), 'Explain');
+  const title = heading(name, 'Explain');
   title.append(h('div.as-of', {}, status, again));
   main.append(title, says, answer.element, content);
 

@@ -2,7 +2,7 @@
 
 import { Refusal, get, insist, persist, poll } from './api.js';
 import { decodeAll } from './decode.js';
-import { facts, h, heading, notice, search, shown } from './dom.js';
+import { facts, h, heading, notice, search } from './dom.js';
 import { drawing, passedOver } from './drawing.js';
 import { ZONE, count, fromNow, many, offsetForm, size, time, toTopic } from './format.js';
 import { keyed, table } from './list.js';
@@ -35,8 +35,8 @@ export function partition({ main, parts: [, topic, number], query, signal }) {
   const wrong = notice();
   const input = search('Offset or time', { placeholder: '42, earliest, -10, -5m or 2026-01-31 14:00' });
   const form = h('form.ask', { onsubmit: ask }, input, h('button', {}, 'Find'));
-  const figures = facts();
   const others = h('select', { 'aria-label': 'Partition', onchange: () => { location.hash = `${here}/${others.value}`; } }, h('option', {}, number));
+  const figures = facts([['Partition', others]]);
   const answer = h('div.answer', { 'aria-live': 'polite' });
   const picture = drawing(signal, (offset) => go(offset));
   const state = { partition: null, segment: null, index: null, lookup: null };
@@ -51,7 +51,7 @@ export function partition({ main, parts: [, topic, number], query, signal }) {
   }, (segment) => `${here}/${number}?offset=${Math.max(segment.base_offset, state.partition.earliest)}`);
 
   main.append(
-    heading([h('a', { href: here }, shown(topic)), ' / ', others], here, 'Files', number),
+    heading(topic, 'Files', number),
     says, figures, form, wrong, picture.element, answer,
     files.element,
     h('p.quiet', {}, `Times are in ${ZONE}.`), trimForm(topic, number));

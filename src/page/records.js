@@ -110,7 +110,7 @@ class RecordsView {
       oncolumn: (name) => this.setColumns([...new Set([...parseColumns(this.query.columns), name])]),
     });
     main.append(
-      h('div.with-form', {}, heading([shown(topic)], toTopic(topic), 'Records'), produceForm(topic, signal, () => this.query.follow || this.start(this.query))),
+      h('div.with-form', {}, heading(topic, 'Records'), produceForm(topic, signal, () => this.query.follow || this.start(this.query))),
       this.form.element,
       h('div.progress', {}, this.progress, this.stop, this.status, this.more, this.columns, this.exportMenu),
       this.says, h('div.split', {}, this.results, this.pane.element));

@@ -4,7 +4,7 @@ import { liveAnswer } from './answer.js';
 import { get, getGroup, poll } from './api.js';
 import { DETAIL, trafficChart } from './chart.js';
 import { ownSubjects } from './decode.js';
-import { facts, h, heading, notice, put, renew, shown } from './dom.js';
+import { facts, h, heading, notice, put, renew } from './dom.js';
 import { message, section } from './findings.js';
 import { count, groupLabel, named, rate, size, span, toGroup, toSubject, toTopic } from './format.js';
 import { behind } from './groups.js';
@@ -52,7 +52,7 @@ export function topic({ main, broker, parts: [, name], signal }) {
   const content = h('div', { hidden: true }, answer.element, figures, traffic.element, section('Consumer groups', groups.element, none, toggle),
     h('div.halves', {}, h('section', {}, h('h2', {}, 'Settings'), configs, lifetime), h('section', {}, h('h2', {}, 'Actions'), produceForm(name, signal), changes)),
     section('Partitions', parts.element));
-  main.append(heading([shown(name)], here, 'Overview'), says, content);
+  main.append(heading(name, 'Overview'), says, content);
 
   function showGroups() {
     groups.element.hidden = !readers.length;

@@ -159,3 +159,20 @@ test('the front page names the restored moment and the last check for damage', a
   await page.locator('summary', { hasText: /restored from the backup of \d{4}-/ }).waitFor();
   await page.getByText(/checked for damage .* ago/).waitFor();
 });
+
+test('the title and the tabs of a topic keep their place in every tab', async () => {
+  await broker.say('PUT orders x');
+  await open('#/topic/orders');
+  // A warning about this machine's disk may appear at any time.
+  await page.locator('#warnings').evaluate((it) => { it.hidden = true; });
+  const tabs = page.getByRole('navigation', { name: 'Topic' });
+  const places = () => Promise.all([page.locator('h1').boundingBox(), tabs.boundingBox()]);
+  for (const width of [1920, 1200, 390]) {
+    await page.setViewportSize({ width, height: 800 });
+    const expected = await places();
+    for (const name of ['Records', 'Explain', 'Files', 'Overview']) {
+      await follow(tabs.getByRole('link', { name }));
+      assert.deepEqual(await places(), expected, `${name} at ${width} pixels`);
+    }
+  }
+});
