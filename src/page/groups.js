@@ -7,7 +7,7 @@ import { commandLine, facts, h, miniBroker, notice, put, renew, search, shown } 
 import { factTable, finding, foldedSection, message, section, suggestedCommand } from './findings.js';
 import { ago, count, groupLabel, many, named, ranges, span, toGroup, toTopic } from './format.js';
 import { groupForms } from './group_forms.js';
-import { barred, charted, flagged, keyed, table } from './list.js';
+import { barred, charted, flagged, keyed, ranking, table } from './list.js';
 import { queueSections } from './queue.js';
 
 const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka', share: 'work queue' };
@@ -25,7 +25,7 @@ export function groups({ main, signal }) {
   const none = h('div', { hidden: true }, h('p', {}, 'No consumer group yet. A group begins with its first consumer:'), commandLine(miniBroker(['consume', 'orders', '--group', 'billing'])));
   const all = table(signal, 'Groups', 'group.typed', {
     Group: ({ group }) => groupLabel(group),
-    Lag: keyed(({ lag }) => lag, (lag, { held }) => withHeld(behind(lag), held)),
+    Lag: ranking(keyed(({ lag }) => lag, (lag, { held }) => withHeld(behind(lag), held))),
     Diagnosis: flagged(({ problem }) => problem, ({ cause = '', problem }) => `${problem ? '! ' : ''}${cause.replaceAll('_', ' ')}`),
     'Last hour': charted(({ history }) => [history?.lag ?? []]),
     Members: keyed(({ members }) => members, count),
@@ -119,7 +119,7 @@ export function group({ main, parts: [, name = ''], signal }) {
   const toOldest = (/** @type {{topic: string, partition: number, committed: ?number, lag: number}} */ { topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`;
   const places = table(signal, 'Partitions of the group', 'lag.detailed', {
     Partition: place,
-    Lag: barred(({ lag }) => lag, (lag, { lag_ms: ms, held }) => withHeld(behind(lag, ms), held)),
+    Lag: ranking(barred(({ lag }) => lag, (lag, { lag_ms: ms, held }) => withHeld(behind(lag, ms), held))),
     Committed: keyed(({ committed }) => committed, (committed) => (committed === null ? 'nothing' : count(committed))),
     End: keyed(({ latest }) => latest, count),
     'Fetched at': keyed(({ fetched }) => fetched, (fetched, { fetched_ago_ms: ms }) => (fetched == null ? '' : `${count(fetched)}, ${ago(ms)}`)),
@@ -128,7 +128,7 @@ export function group({ main, parts: [, name = ''], signal }) {
   }, toOldest);
   const jobs = table(signal, 'Partitions of the queue', 'lag', {
     Partition: place,
-    Ready: keyed(({ ready = 0 }) => ready, count),
+    Ready: ranking(keyed(({ ready = 0 }) => ready, count)),
     Locked: keyed(({ locked = 0 }) => locked, count),
     Delayed: keyed(({ delayed = 0 }) => delayed, count),
     'Awaiting dead letter': keyed(({ failed = 0 }) => failed, count),

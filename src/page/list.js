@@ -16,6 +16,9 @@ export const flagged = (/** @type {(item: object) => boolean} */ isBad, /** @typ
 /** A column of `table` with a bar below each number, relative to the largest in the column. */
 export const barred = (key, format) => Object.assign(keyed(key, format), { hasBar: true });
 
+/** The column by which a `table` is sorted at first. Its largest value comes first. */
+export const ranking = (/** @type {Function} */ column) => Object.assign(column, { isRanking: true });
+
 /** A column of `table` with a small chart of `lines(item)`. */
 export const charted = (lines) => ({ lines });
 
@@ -24,9 +27,14 @@ export const charted = (lines) => ({ lines });
  * a row takes the focus. `heads` are the class of the rows and the names of their columns. With `inner`, the list scrolls by itself;
  * otherwise the page does, and a row grows to fit its text.
  * `sortKeys` has, for each column that sorts, a function from an item to a number or text.
+ * The column with the index `rankedBy` is the initial order, and sorts its largest value first.
+ * With `nameOf(item)`, rows keep their order while the pointer or the focus is on one.
  * It lives until `signal` aborts.
  */
-export function list({ signal, label, height, row, heads, sortKeys = /** @type {Function[]} */ ([]), inner = false, onactive = /** @type {Function} */ (() => {}) }) {
+export function list({
+  signal, label, height, row, heads, inner = false, onactive = /** @type {Function} */ (() => {}),
+  sortKeys = /** @type {Function[]} */ ([]), rankedBy = -1, nameOf = /** @type {Function?} */ (null),
+}) {
   const place = h('i.place');
   const body = h('div.rows', { role: 'rowgroup' }, place);
   const frame = h(inner ? 'div.frame.inner' : 'div.frame', {}, body);
@@ -72,8 +80,16 @@ export function list({ signal, label, height, row, heads, sortKeys = /** @type {
     return pairs.sort(([a], [b]) => order.sign * compare(a, b)).map(([, item]) => item);
   }
 
+  /** New items come last. */
+  function inShownOrder(/** @type {object[]} */ some) {
+    const indexes = new Map(items.map((item, i) => [nameOf(item), i]));
+    const indexOf = (/** @type {object} */ item) => indexes.get(nameOf(item)) ?? items.length;
+    return sorted(some).sort((a, b) => indexOf(a) - indexOf(b));
+  }
+
   function sortBy(column) {
-    order = { column, sign: order?.column === column ? -order.sign : 1 };
+    const firstSign = column === rankedBy ? -1 : 1;
+    order = { column, sign: order?.column === column ? -order.sign : firstSign };
     for (const header of headers) header.removeAttribute('aria-sort');
     headers[column].setAttribute('aria-sort', order.sign > 0 ? 'ascending' : 'descending');
     items = sorted(items);
@@ -135,6 +151,7 @@ export function list({ signal, label, height, row, heads, sortKeys = /** @type {
   (inner ? frame : window).addEventListener('scroll', draw, { signal, passive: true });
   // Drawing can change the frame's height, which an observer must not do.
   resized(frame, signal, inner ? draw : () => requestAnimationFrame(draw));
+  if (rankedBy >= 0) sortBy(rankedBy);
 
   return {
     element,
@@ -144,7 +161,8 @@ export function list({ signal, label, height, row, heads, sortKeys = /** @type {
     inSight: () => rows.filter((each) => !each.element.hidden).map((each) => items[each.index]),
     /** Shows these items; `shift` items went from the top since the last time. */
     show(next, shift = 0) {
-      items = sorted(next);
+      const keepsOrder = order && nameOf && body.matches(':hover, :focus-within');
+      items = keepsOrder ? inShownOrder(next) : sorted(next);
       active = Math.max(0, Math.min(active - shift, items.length - 1));
       body.style.height = `${topOf(items.length)}px`;
       element.setAttribute('aria-rowcount', items.length + 1);
@@ -185,7 +203,12 @@ export function table(signal, label, kind, columns, href, tag = () => ['']) {
     }
     return { element: h(`div.row.${kind}`, {}, ...cells), fill };
   }
-  const made = list({ signal, label, height: 40, heads: [kind, ...Object.keys(columns)], sortKeys: all.map((column) => !column.lines && (column.key ?? column)), row });
+  const made = list({
+    signal, label, height: 40, heads: [kind, ...Object.keys(columns)], row,
+    sortKeys: all.map((column) => !column.lines && (column.key ?? column)),
+    rankedBy: all.findIndex((column) => column.isRanking),
+    nameOf: all[0],
+  });
   function show(items) {
     // A single bar would compare nothing.
     largest = all.map((column) => (column.hasBar && items.length > 1 ? items.reduce((most, item) => Math.max(most, column.key(item)), 1) : Infinity));

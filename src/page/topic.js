@@ -8,7 +8,7 @@ import { facts, h, heading, notice, put, renew } from './dom.js';
 import { message, section } from './findings.js';
 import { count, groupLabel, named, rate, size, span, toGroup, toSubject, toTopic } from './format.js';
 import { behind } from './groups.js';
-import { barred, flagged, keyed, table } from './list.js';
+import { barred, flagged, keyed, ranking, table } from './list.js';
 import { produceForm } from './produce.js';
 import { foldedSettings } from './settings.js';
 import { topicForms } from './topic_forms.js';
@@ -37,7 +37,7 @@ export function topic({ main, broker, parts: [, name], signal }) {
   }, ({ partition }) => `${here}/${partition}`);
   const groups = table(signal, 'Consumer groups', 'group', {
     Group: ({ group }) => groupLabel(group),
-    Lag: barred(({ lag }) => lag, (lag) => behind(lag)),
+    Lag: ranking(barred(({ lag }) => lag, (lag) => behind(lag))),
     'Oldest unread': keyed(({ late }) => late, (late) => (late ? span(late) : '')),
     Members: keyed(({ members }) => members, count),
   }, ({ group }) => toGroup(group));

@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 
-import { allowWrites, broker, decide, fill, open, page, registerOrders, reported, submit, unfold } from './harness.mjs';
+import { allowWrites, broker, click, column, decide, fill, findingsLoaded, numbered, open, page, registerOrders, reported, submit, unfold } from './harness.mjs';
+import { eventually } from './timing.mjs';
 
 test('a group shows its topics, an idle member and those that have left', async () => {
   await broker.say('PUT orders x', 'CREATE odrers', 'COMMIT billing odrers 0');
@@ -49,4 +50,21 @@ test('a skip shows a record as its schema decodes it', async () => {
   await open('#/group/billing');
   await submit('Skip one record');
   await decide('Cancel', '{"n":3}');
+});
+
+test('the largest lag comes first, but no row moves away from the focus', async () => {
+  await broker.say(...numbered('orders', 0, 20), 'COMMIT a orders 18', 'COMMIT b orders 10', 'COMMIT c orders 11');
+  await open('#/groups');
+  const first = page.getByRole('link', { name: 'b', exact: true });
+  await first.focus();
+  assert.deepEqual(await column(0), ['b', 'c', 'a']);
+  await broker.say('COMMIT b orders 19');
+  await page.getByRole('cell', { name: '1 record' }).waitFor();
+  assert.deepEqual(await column(0), ['b', 'c', 'a']);
+  await first.blur();
+  await eventually(async () => assert.deepEqual(await column(0), ['c', 'a', 'b']));
+  for (const [name, expected] of [['Group', 'abc'], ['Lag', 'cab'], ['Lag', 'bac']]) {
+    await page.getByRole('button', { name }).click();
+    assert.deepEqual(await column(0), [...expected]);
+  }
 });
