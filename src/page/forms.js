@@ -103,6 +103,12 @@ export function change(title, fields, toLine, action) {
   return Object.assign(element, { inputs, showCommand, say: says.say });
 }
 
+/** The forms of a `div.actions` share the space below their row, so opening one closes the others. */
+export function exclusive(/** @type {HTMLDetailsElement[]} */ forms) {
+  for (const form of forms) form.name = 'action';
+  return forms;
+}
+
 /** A number if the text is one. Other text goes to the broker as it is, and the broker names the mistake. */
 export const numeric = (/** @type {string} */ text) => (text.trim() === '' ? undefined : /^\d{1,10}$/.test(text.trim()) ? Number(text) : text);
 

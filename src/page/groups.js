@@ -6,8 +6,9 @@ import { DETAIL, lagChart } from './chart.js';
 import { commandLine, facts, h, miniBroker, notice, put, renew, search, shown } from './dom.js';
 import { factTable, finding, foldedSection, message, section, suggestedCommand } from './findings.js';
 import { ago, count, groupLabel, many, named, ranges, span, toGroup, toTopic } from './format.js';
+import { exclusive } from './forms.js';
 import { groupForms } from './group_forms.js';
-import { barred, charted, flagged, keyed, ranking, table } from './list.js';
+import { barred, charted, flagged, keyed, ranking, shortened, table } from './list.js';
 import { queueSections } from './queue.js';
 
 const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka', share: 'work queue' };
@@ -92,11 +93,26 @@ const topicSection = (topics) => factTable(topics, {
   Remark: ({ remark }) => remark,
 }).map((content) => section('Topics', content));
 
-const departureSection = (departures) => factTable(departures, {
+const departureTable = (departures) => factTable(departures, {
   Member: ({ member }) => member,
   Left: (each) => ago(each.left_ago_ms),
   Reason: ({ reason }) => reason,
-}).map((content) => section('Former members', content));
+});
+
+function departureSection() {
+  const [hint, rows] = [h('span.quiet'), h('div')];
+  const element = foldedSection('Former members', hint, rows);
+  function show(/** @type {{left_ago_ms: number}[]} */ departures) {
+    element.hidden = !departures.length;
+    if (element.hidden) return;
+    put(hint, `The last one left ${ago(Math.min(...departures.map((each) => each.left_ago_ms)))}.`);
+    renew(rows, departures, departureTable);
+  }
+  return { element, show };
+}
+
+/** A longer list of partitions would push the members out of reach. */
+const FIRST_PARTITIONS = { most: 12, plural: 'partitions', byImportance: (a, b) => b.lag - a.lag };
 
 /** Adds to each row the facts with the same key. The broker limits the facts, so a row may have none. */
 function withFacts(/** @type {object[]} */ rows, /** @type {object[]} */ known, /** @type {(row: object) => string} */ key) {
@@ -117,7 +133,7 @@ export function group({ main, parts: [, name = ''], signal }) {
   let topics = [];
   const place = ({ topic, partition }) => (topics.length > 1 ? `${topic} / ${partition}` : partition);
   const toOldest = (/** @type {{topic: string, partition: number, committed: ?number, lag: number}} */ { topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`;
-  const places = table(signal, 'Partitions of the group', 'lag.detailed', {
+  const places = shortened(table(signal, 'Partitions of the group', 'lag.detailed', {
     Partition: place,
     Lag: ranking(barred(({ lag }) => lag, (lag, { lag_ms: ms, held }) => withHeld(behind(lag, ms), held))),
     Committed: keyed(({ committed }) => committed, (committed) => (committed === null ? 'nothing' : count(committed))),
@@ -125,18 +141,18 @@ export function group({ main, parts: [, name = ''], signal }) {
     'Fetched at': keyed(({ fetched }) => fetched, (fetched, { fetched_ago_ms: ms }) => (fetched == null ? '' : `${count(fetched)}, ${ago(ms)}`)),
     'Began at': keyed(({ began }) => began, (began, { before }) => (began == null ? '' : `${count(began)}${before ? `, after ${many(before, 'record')}` : ''}`)),
     Member: ({ owner }) => shortMember(owner ?? 'none'),
-  }, toOldest);
-  const jobs = table(signal, 'Partitions of the queue', 'lag', {
+  }, toOldest), FIRST_PARTITIONS);
+  const jobs = shortened(table(signal, 'Partitions of the queue', 'lag', {
     Partition: place,
     Ready: ranking(keyed(({ ready = 0 }) => ready, count)),
     Locked: keyed(({ locked = 0 }) => locked, count),
     Delayed: keyed(({ delayed = 0 }) => delayed, count),
     'Awaiting dead letter': keyed(({ failed = 0 }) => failed, count),
-  }, toOldest);
-  const [queue, changes, subscribed, departures] = [h('div'), h('div.actions'), h('div'), h('div')];
+  }, toOldest), FIRST_PARTITIONS);
+  const [queue, changes, subscribed, departures] = [h('div'), h('div.actions'), h('div'), departureSection()];
   const [memberSection, partitionSection] = [section('Members', members.element), section('Partitions', places.element, jobs.element)];
-  const content = h('div', { hidden: true }, answer.element, chart.element, figures, diagnosis.element, changes,
-    memberSection, departures, subscribed, partitionSection, queue);
+  const content = h('div', { hidden: true }, answer.element, figures, changes, chart.element, partitionSection,
+    memberSection, subscribed, h('div.folds', {}, diagnosis.element, departures.element), queue);
   main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, content);
 
   function proposeSkip() {
@@ -161,7 +177,7 @@ export function group({ main, parts: [, name = ''], signal }) {
       ['State', now.state], ['Type', now.type], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol], ['Assignor', now.assignor]]);
     diagnosis.show(now.diagnosis);
     renew(subscribed, seen.topics, topicSection);
-    renew(departures, seen.departures, departureSection);
+    departures.show(seen.departures);
     memberSection.hidden = !now.members.length;
     partitionSection.hidden = !topics.length;
     partitionSection.classList.toggle('one-topic', topics.length === 1);
@@ -170,7 +186,7 @@ export function group({ main, parts: [, name = ''], signal }) {
     places.element.hidden = isQueue;
     jobs.element.hidden = !isQueue;
     (isQueue ? jobs : places).show(withFacts(now.partitions, seen.partitions, ({ topic, partition }) => `${topic}/${partition}`));
-    renew(changes, topics, () => groupForms(name, topics, isQueue, signal));
+    renew(changes, topics, () => exclusive(groupForms(name, topics, isQueue, signal)));
     proposeSkip();
     if (isQueue && !queue.firstChild) queue.append(...queueSections(name, signal));
   });

@@ -2,6 +2,7 @@
 
 import { sparkline } from './chart.js';
 import { h, put, renew, resized, shown } from './dom.js';
+import { count } from './format.js';
 
 const collator = new Intl.Collator('en', { numeric: true });
 // The collator alone would misplace negative numbers and fractions.
@@ -215,4 +216,26 @@ export function table(signal, label, kind, columns, href, tag = () => ['']) {
     made.show(items);
   }
   return { ...made, show };
+}
+
+/**
+ * Limits a table to its `most` important items, and adds a button that shows all.
+ * @param {ReturnType<typeof table>} whole
+ * @param {{most: number, plural: string, byImportance: (a: any, b: any) => number}} options
+ */
+export function shortened(whole, { most, plural, byImportance }) {
+  let items = [];
+  let showsAll = false;
+  const button = h('button.copy.show-all', { type: 'button', hidden: true, onclick: toggle });
+  function toggle() {
+    showsAll = !showsAll;
+    show(items);
+  }
+  function show(/** @type {object[]} */ next) {
+    items = next;
+    button.hidden = items.length <= most;
+    put(button, showsAll ? `Show fewer ${plural}` : `Show all ${count(items.length)} ${plural}`);
+    whole.show(showsAll || button.hidden ? items : items.toSorted(byImportance).slice(0, most));
+  }
+  return { ...whole, element: h('div', {}, whole.element, button), show };
 }

@@ -3,6 +3,7 @@
 import { poll, registry } from './api.js';
 import { commandLine, copyButton, facts, h, miniBroker, notice, put, renew, search, shown } from './dom.js';
 import { encode, many, toSubject } from './format.js';
+import { exclusive } from './forms.js';
 import { keyed, table } from './list.js';
 import { laidOut } from './record.js';
 import { comparison } from './schema_diff.js';
@@ -79,6 +80,6 @@ export function subject({ main, signal, parts: [, name], query }) {
     const other = query.compare && await registry(`${path}/${encode(query.compare)}?deleted=true`, signal);
     renew(content, { found, other, versions, level }, describe);
     // A new level must not discard a schema that is being edited.
-    renew(changes, found, () => subjectForms(found, level, load));
+    renew(changes, found, () => exclusive(subjectForms(found, level, load)));
   }
 }

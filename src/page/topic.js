@@ -4,18 +4,22 @@ import { liveAnswer } from './answer.js';
 import { get, getGroup, poll } from './api.js';
 import { DETAIL, trafficChart } from './chart.js';
 import { ownSubjects } from './decode.js';
-import { facts, h, heading, notice, put, renew } from './dom.js';
+import { facts, h, heading, notice, renew } from './dom.js';
 import { message, section } from './findings.js';
 import { count, groupLabel, named, rate, size, span, toGroup, toSubject, toTopic } from './format.js';
 import { behind } from './groups.js';
-import { barred, flagged, keyed, ranking, table } from './list.js';
+import { barred, flagged, keyed, ranking, shortened, table } from './list.js';
 import { produceForm } from './produce.js';
 import { foldedSettings } from './settings.js';
 import { topicForms } from './topic_forms.js';
 import { lastWrite } from './topics.js';
 
 /** A longer list of groups would push the settings out of reach. */
-const FIRST_GROUPS = 5;
+const FIRST_GROUPS = {
+  most: 5,
+  plural: 'groups',
+  byImportance: (a, b) => Math.sign(b.members) - Math.sign(a.members) || b.lag - a.lag,
+};
 
 export function topic({ main, broker, parts: [, name], signal }) {
   const here = toTopic(name);
@@ -35,21 +39,19 @@ export function topic({ main, broker, parts: [, name], signal }) {
     'In/s': keyed(({ perSecond }) => perSecond, rate),
     Health: flagged(({ health }) => health !== 'ok', ({ health }) => health.replace('_', '-')),
   }, ({ partition }) => `${here}/${partition}`);
-  const groups = table(signal, 'Consumer groups', 'group', {
+  const groups = shortened(table(signal, 'Consumer groups', 'group', {
     Group: ({ group }) => groupLabel(group),
     Lag: ranking(barred(({ lag }) => lag, (lag) => behind(lag))),
     'Oldest unread': keyed(({ late }) => late, (late) => (late ? span(late) : '')),
     Members: keyed(({ members }) => members, count),
-  }, ({ group }) => toGroup(group));
+  }, ({ group }) => toGroup(group)), FIRST_GROUPS);
   let late = new Map();
   let readers = [];
-  let showsAll = false;
-  const toggle = h('button.copy.show-all', { type: 'button', onclick() { showsAll = !showsAll; showGroups(); } });
   const none = h('p.quiet', {}, 'No consumer group reads this topic.');
   const configs = h('div.scroll');
   const changes = h('div');
   // Hidden until the topic is known to exist. The list of partitions can be long, so it comes last.
-  const content = h('div', { hidden: true }, answer.element, figures, traffic.element, section('Consumer groups', groups.element, none, toggle),
+  const content = h('div', { hidden: true }, answer.element, figures, traffic.element, section('Consumer groups', groups.element, none),
     h('div.halves', {}, h('section', {}, h('h2', {}, 'Settings'), configs, lifetime), h('section', {}, h('h2', {}, 'Actions'), produceForm(name, signal), changes)),
     section('Partitions', parts.element));
   main.append(heading(name, 'Overview'), says, content);
@@ -57,11 +59,7 @@ export function topic({ main, broker, parts: [, name], signal }) {
   function showGroups() {
     groups.element.hidden = !readers.length;
     none.hidden = readers.length > 0;
-    toggle.hidden = readers.length <= FIRST_GROUPS;
-    put(toggle, showsAll ? 'Show fewer groups' : `Show all ${count(readers.length)} groups`);
-    const listed = showsAll || toggle.hidden ? readers
-      : readers.toSorted((a, b) => Math.sign(b.members) - Math.sign(a.members) || b.lag - a.lag).slice(0, FIRST_GROUPS);
-    groups.show(listed.map((each) => ({ ...each, late: late.get(each.group) })));
+    groups.show(readers.map((each) => ({ ...each, late: late.get(each.group) })));
   }
 
   async function showSchemas() {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 
-import { allowWrites, broker, click, column, decide, fill, findingsLoaded, numbered, open, page, registerOrders, reported, submit, unfold } from './harness.mjs';
+import { allowWrites, broker, click, column, decide, fill, numbered, open, page, registerOrders, reported, submit, unfold } from './harness.mjs';
 import { eventually } from './timing.mjs';
 
 test('a group shows its topics, an idle member and those that have left', async () => {
@@ -16,7 +16,11 @@ test('a group shows its topics, an idle member and those that have left', async 
   await page.getByRole('table', { name: 'Members' }).getByText('idle').waitFor();
   await (await unfold('Diagnosis')).getByText('That leaves 1 member idle').waitFor();
   for (const consumer of consumers) consumer.end('STOP\n');
-  await page.getByRole('region', { name: 'Former members' }).getByText('The consumer at 127.0.0.1:').nth(1).waitFor();
+  const former = await unfold('Former members');
+  await former.getByText('The consumer at 127.0.0.1:').nth(1).waitFor();
+  const before = await former.textContent();
+  await eventually(async () => assert.notEqual(await former.textContent(), before));
+  assert.ok(await former.getByRole('table').isVisible(), 'a poll has folded the section');
 });
 
 test('a reset commits the offsets that it showed', async () => {
@@ -66,5 +70,30 @@ test('the largest lag comes first, but no row moves away from the focus', async 
   for (const [name, expected] of [['Group', 'abc'], ['Lag', 'cab'], ['Lag', 'bac']]) {
     await page.getByRole('button', { name }).click();
     assert.deepEqual(await column(0), [...expected]);
+  }
+});
+
+test('the partitions with the largest lag follow the chart', async () => {
+  await broker.say('CREATE orders partitions=13', 'PUT orders/12 x', 'COMMIT billing orders/12 0');
+  await open('#/group/billing');
+  const partitions = page.locator('figure + section').getByRole('table', { name: 'Partitions of the group' });
+  await partitions.scrollIntoViewIfNeeded();
+  assert.equal((await column(0))[0], '12');
+  assert.equal(await partitions.getAttribute('aria-rowcount'), '13');
+  await click(page.getByRole('button', { name: 'Show all 13 partitions' }));
+  assert.equal(await partitions.getAttribute('aria-rowcount'), '14');
+});
+
+test('the actions of a group stay in one row above the one open form', async () => {
+  await broker.say('CREATE audit', 'CREATE orders', 'COMMIT billing audit 0', 'COMMIT billing orders 0');
+  await open('#/group/billing');
+  for (const width of [1200, 360]) {
+    await page.setViewportSize({ width, height: 800 });
+    for (const title of ['Reset offsets', 'Skip one record']) {
+      await fill(title);
+      const tops = await page.locator('.change > summary').evaluateAll((all) => all.map((it) => it.offsetTop));
+      assert.deepEqual(tops, Array(4).fill(tops[0]));
+      assert.equal(await page.locator('.change[open]').count(), 1);
+    }
   }
 });

@@ -494,8 +494,12 @@ test('every view fits a narrow screen, in both themes', async () => {
     for (const [hash, last] of Object.entries(views)) {
       await open(hash);
       await last.waitFor();
-      await page.locator('details').evaluateAll((forms) => forms.forEach((form) => { form.open = true; }));
-      assert.ok(await page.evaluate(() => document.scrollingElement.scrollWidth <= innerWidth), `${hash} is too wide`);
+      // Some forms close each other, so each is measured as it opens.
+      const widths = await page.locator('main, details').evaluateAll((all) => all.map((each) => {
+        each.open = true;
+        return document.scrollingElement.scrollWidth;
+      }));
+      assert.ok(Math.max(...widths) <= 360, `${hash} is too wide`);
     }
   }
 });
