@@ -2,11 +2,12 @@
 
 import { getAnswer, poll } from './api.js';
 import { h, notice, put, renew } from './dom.js';
-import { inlineCommand, message, suggestedCommand } from './findings.js';
+import { message, recordLink, suggestedCommand } from './findings.js';
 import { many, named, toGroup, toTopic } from './format.js';
 
 /**
- * @typedef {{cause: string, severity: string, group: ?string, topic: ?string, text: string, evidence: ?string, advice: ?string, command: ?string}} Finding
+ * @typedef {{cause: string, severity: string, group: ?string, topic: ?string, partition: ?number, offset: ?number,
+ *   text: string, evidence: ?string, advice: ?string, command: ?string}} Finding
  * @typedef {{summary: string, findings: Finding[], notes: Finding[], omitted: ?string}} Answer
  * @typedef {{topic?: string, group?: string}} Subject
  */
@@ -29,25 +30,34 @@ function detailLink(/** @type {Finding} */ finding, /** @type {Subject} */ subje
 
 const optionalMessage = (/** @type {?string} */ text) => (text ? message(text) : []);
 
+/** The empty parts of a finding. A folded one takes one line. */
+function findingParts(/** @type {boolean} */ isFolded) {
+  const body = [h('p.quiet'), h('p.fix'), h('div'), h('div.detail-links')];
+  return isFolded ? h('details', {}, h('summary.cause'), body) : h('div.unfolded', {}, h('p.cause'), body);
+}
+
 /** Each part changes separately, so that a selected command survives new figures in the evidence. */
 function showFindings(/** @type {HTMLElement} */ list, /** @type {Finding[]} */ findings, /** @type {Subject} */ subject) {
-  renew(list, findings.length, () => findings.map(() => h('li', {}, h('p.cause'), h('p.quiet'), h('p.fix'), h('div'), h('div.detail-link'))));
+  const isFrontPage = subject.topic === undefined && subject.group === undefined;
+  while (list.children.length > findings.length) list.lastElementChild?.remove();
   for (const [i, finding] of findings.entries()) {
-    const [cause, evidence, advice, command, link] = list.children[i].children;
-    list.children[i].classList.toggle('problem', finding.severity === 'problem');
-    renew(cause, finding.text, message);
+    const { severity, group, topic, partition, offset } = finding;
+    const item = list.children[i] ?? list.appendChild(h('li'));
+    item.classList.toggle('problem', severity === 'problem');
+    renew(item, [finding.cause, severity, group, topic], () => findingParts(isFrontPage && severity !== 'problem'));
+    const [cause, evidence, advice, command, links] = item.children[0].children;
+    const to = detailLink(finding, subject);
+    renew(cause, severity === 'note' ? `Note: ${finding.text}` : finding.text, message);
     renew(evidence, finding.evidence, optionalMessage);
     renew(advice, finding.advice, optionalMessage);
     renew(command, finding.command, (/** @type {?string} */ line) => (line ? suggestedCommand(line) : []));
-    renew(link, detailLink(finding, subject), (/** @type {?string[]} */ to) => (to ? h('a.quiet', { href: to[0] }, to[1]) : []));
+    renew(links, [to, partition, offset], () => recordLink(finding).concat(to ? h('a.quiet', { href: to[0] }, to[1]) : []));
   }
 }
 
-const noteLine = (/** @type {(?string)[]} */ [text, advice, command]) => h('p.quiet', {}, message(`Note: ${text} ${advice ?? ''} `), command && inlineCommand(command));
-
 /** `extra` elements stand between the summary and the findings. */
 export function answerSection(/** @type {Subject} */ subject, /** @type {HTMLElement[]} */ ...extra) {
-  const [summary, first, rest, label, notes, omitted] = [h('p.quiet'), h('ol'), h('ol'), h('summary'), h('div'), h('p.quiet')];
+  const [summary, first, rest, label, notes, omitted] = [h('p.quiet'), h('ol'), h('ol'), h('summary'), h('ol.notes'), h('p.quiet')];
   const more = h('details.more', { hidden: true }, label, rest);
   function show(/** @type {Answer} */ answer) {
     // Every view already shows the broker's warnings, and refreshes them more often.
@@ -58,7 +68,7 @@ export function answerSection(/** @type {Subject} */ subject, /** @type {HTMLEle
     showFindings(rest, findings.slice(UNFOLDED), subject);
     more.hidden = findings.length <= UNFOLDED;
     put(label, many(rest.children.length, 'more finding'));
-    renew(notes, answer.notes.map((it) => [it.text, it.advice, it.command]), (/** @type {(?string)[][]} */ all) => all.map(noteLine));
+    showFindings(notes, answer.notes, subject);
     renew(omitted, answer.omitted, optionalMessage);
   }
   return { element: h('section.short-answer', { 'aria-label': 'Findings' }, summary, extra, first, more, notes, omitted), summary, show };

@@ -4,12 +4,12 @@
 import { answerSection } from './answer.js';
 import { Refusal, insist } from './api.js';
 import { h, heading, notice, put, shown } from './dom.js';
-import { factTable, finding, foldedSection, message, suggestedCommand } from './findings.js';
+import { factTable, finding, foldedSection, message, recordLink, suggestedCommand } from './findings.js';
 import { ago, count, groupLabel, many, time, toGroup, unescaped } from './format.js';
 import { topology } from './topology.js';
 
 /**
- * @typedef {{section: string, warning: boolean, text: string, advice: ?string, command: ?string}} Finding
+ * @typedef {{section: string, warning: boolean, text: string, advice: ?string, command: ?string, partition: ?number, offset: ?number}} Finding
  * @typedef {{client: ?string, user: ?string, host: ?string, protocol: string, partitions: ?string, connections: number, connected: boolean,
  *   last_ago_ms?: number, began_ago_ms?: number, acks?: ?string, idempotent?: ?boolean, group?: ?string, isolation?: string}} Client
  * @typedef {{group: string, members: number, lag: number, cause: string}} Group
@@ -43,8 +43,8 @@ const groupTable = (/** @type {Group[]} */ groups) => factTable(groups, {
   Diagnosis: (it) => it.cause.replaceAll('_', ' '),
 });
 
-const findingRow = (/** @type {Finding} */ { warning, text, advice, command }) => finding(warning ? 'Warning' : 'Fact',
-  [message(text), advice && h('p.quiet', {}, message(advice)), command && suggestedCommand(command)], warning);
+const findingRow = (/** @type {string} */ topic, /** @type {Finding} */ { warning, text, advice, command, partition, offset }) => finding(warning ? 'Warning' : 'Fact',
+  [message(text), ' ', ...recordLink({ topic, partition, offset }), advice && h('p.quiet', {}, message(advice)), command && suggestedCommand(command)], warning);
 
 /** A folded section whose hint counts the items of each kind. Nothing without items. */
 function countedSection(/** @type {string} */ title, /** @type {Record<string, unknown[]>} */ kinds, /** @type {unknown[]} */ ...content) {
@@ -52,7 +52,7 @@ function countedSection(/** @type {string} */ title, /** @type {Record<string, u
   return counts.length ? foldedSection(title, h('span.quiet', {}, counts.join(' · ')), ...content) : [];
 }
 
-function sections(/** @type {Explanation} */ { findings, writers, readers, groups, notes }) {
+function sections(/** @type {string} */ topic, /** @type {Explanation} */ { findings, writers, readers, groups, notes }) {
   /** @type {Record<string, HTMLElement[]>} */
   const tables = { writers: clientTable(writers), readers: [...groupTable(groups), ...clientTable(readers)] };
   /** @type {Record<string, Record<string, unknown[]>>} */
@@ -60,7 +60,7 @@ function sections(/** @type {Explanation} */ { findings, writers, readers, group
   const subjects = Object.entries(TITLES).map(([name, title]) => {
     const own = findings.filter((it) => it.section === name);
     const [warning, fact] = [own.filter((it) => it.warning), own.filter((it) => !it.warning)];
-    return countedSection(title, { ...listed[name], warning, fact }, tables[name], h('dl.findings', {}, [...warning, ...fact].map(findingRow)));
+    return countedSection(title, { ...listed[name], warning, fact }, tables[name], h('dl.findings', {}, [...warning, ...fact].map((it) => findingRow(topic, it))));
   });
   // This view has no table of partitions.
   const scope = notes.filter((note) => !note.endsWith('partitions are listed.'));
@@ -86,7 +86,7 @@ export function explain({ main, parts: [, name], signal }) {
       const [short, overview] = await Promise.all([insist(['explain'], { topic: name }, signal), insist(['topics', name], {}, signal)]);
       const opened = [...content.querySelectorAll('.fold:has([open])')].map((it) => it.ariaLabel);
       answer.show(short);
-      content.replaceChildren(topology(found, overview, short.findings), ...sections(found));
+      content.replaceChildren(topology(found, overview, short.findings), ...sections(name, found));
       for (const details of content.querySelectorAll('details')) details.open = opened.includes(details.parentElement.ariaLabel);
     } catch (error) {
       if (error instanceof Refusal) says.say(error.message);

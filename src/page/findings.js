@@ -1,12 +1,13 @@
 // What the broker says about a group or a topic, as tables.
 
 import { commandLine, h, miniBroker, shown } from './dom.js';
+import { toRecord } from './format.js';
 import { grid } from './forms.js';
 
 /** The broker has quoted the command, but does not know the address at which the page reaches it. */
 export const suggestedCommand = (/** @type {string} */ line) => commandLine(line.replace('mini-broker', () => miniBroker([])));
 
-export const inlineCommand = (/** @type {string} */ text) => h('code', {}, shown(text.replace(/^mini-broker(?= (explain|topics|groups|queues|schemas|transactions|faults)\b)/, () => miniBroker([]))));
+const inlineCommand = (/** @type {string} */ text) => h('code', {}, shown(text.replace(/^mini-broker(?= (explain|topics|groups|queues|schemas|transactions|faults)\b)/, () => miniBroker([]))));
 
 /** A message of the broker, which puts commands between backticks. */
 export const message = (/** @type {string} */ text) => h('span', {}, text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? inlineCommand(part) : shown(part))));
@@ -16,6 +17,10 @@ export function warningBanner(/** @type {string} */ text, /** @type {boolean} */
   const [first, ...rest] = text.split(/(?<=\.) (?=[A-Z][^`]*(?:`[^`]*`[^`]*)*$)/).map(message);
   return rest.length ? h('details', { open }, h('summary.cause', {}, first), rest.map((line) => h('p.fix', {}, line))) : h('div.cause', {}, first);
 }
+
+/** The link to the record that a finding is about. Nothing unless it is about a single one. */
+export const recordLink = (/** @type {{topic: ?string, partition: ?number, offset: ?number}} */ { topic, partition, offset }) => (
+  topic == null || partition == null || offset == null ? [] : [h('a.quiet', { href: toRecord(topic, partition, offset) }, 'Open the record')]);
 
 /** One row of a `dl.findings`. */
 export const finding = (/** @type {string} */ label, /** @type {unknown[]} */ content, isBad = false) => h('div', {}, h(isBad ? 'dt.bad' : 'dt', {}, label), h('dd', {}, content));

@@ -146,6 +146,10 @@ export const isInternal = (/** @type {string} */ name) => ['__consumer_offsets',
 
 export const toTopic = (name) => `#/topic/${encode(name)}`;
 export const toSubject = (/** @type {string} */ name, version = 0) => `#/schemas/${encode(name)}${version ? `?version=${version}` : ''}`;
+/** Opens a record, beside the list of those that follow it. */
+export const toRecord = (/** @type {string} */ topic, /** @type {number} */ partition, /** @type {number} */ offset) => (
+  `${toTopic(topic)}/records?partition=${partition}&from=${offset}&record=${partition}-${offset}`);
+
 export const toGroup = (name) => `#/group/${encode(name)}`;
 
 /** One word for a POSIX shell. Unseen characters become escapes, as bash, zsh and ksh read them. */

@@ -5,7 +5,7 @@ import { get, getGroup, poll } from './api.js';
 import { DETAIL, lagChart } from './chart.js';
 import { commandLine, facts, h, miniBroker, notice, put, renew, search, shown } from './dom.js';
 import { factTable, finding, foldedSection, message, section, suggestedCommand } from './findings.js';
-import { ago, count, groupLabel, many, named, ranges, span, toGroup, toTopic } from './format.js';
+import { ago, count, groupLabel, many, named, ranges, span, toGroup, toRecord, toTopic } from './format.js';
 import { exclusive } from './forms.js';
 import { groupForms } from './group_forms.js';
 import { barred, charted, flagged, keyed, ranking, shortened, table } from './list.js';
@@ -67,7 +67,7 @@ const shortMember = (id) => id.replace(/(-[\da-f]{4})[\da-f]{12}(-\d+)$/, '$1…
 
 /** The advice of `groups explain`, with links to what it names. */
 function nextStep({ advice, command, topic, partition, offset, transaction }) {
-  const record = command?.startsWith('mini-broker consume ') && h('a', { href: `${toTopic(topic)}/${partition}?offset=${offset}` }, `${topic} / ${partition}, offset ${count(offset)}`);
+  const record = command?.startsWith('mini-broker consume ') && h('a', { href: toRecord(topic, partition, offset) }, `${topic} / ${partition}, offset ${count(offset)}`);
   const abort = transaction !== null && h('a', { href: `#/transactions?${new URLSearchParams({ id: transaction })}` }, 'open the transaction, or run');
   return advice || command ? finding('Next step', [message(advice ?? ''), ' ', record, abort, command && suggestedCommand(command)]) : [];
 }

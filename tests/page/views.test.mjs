@@ -176,3 +176,34 @@ test('the title and the tabs of a topic keep their place in every tab', async ()
     }
   }
 });
+
+test('on the front page, an unusual finding and a note take one line until they are opened', async () => {
+  await broker.say('PUT orders x');
+  const entry = (severity, group) => ({ cause: 'no_members', severity, group, text: `${EVIL} `.repeat(4), advice: `Start ${group}.` });
+  const json = { summary: '2 findings.', findings: [entry('notice', 'billing'), entry('notice', 'mail')], notes: [entry('note', 'job')] };
+  await page.route('**/api/explain*', (route) => route.fulfill({ json }));
+  await page.setViewportSize({ width: 360, height: 640 });
+  await open();
+  // This machine's disk may cause a warning.
+  await page.locator('#warnings').evaluate((it) => { it.hidden = true; });
+  await findingsLoaded();
+  const { y, height } = await page.getByRole('link', { name: 'orders' }).boundingBox();
+  assert.ok(y + height <= 640, `the first topic is at ${y}`);
+  assert.ok(await page.getByText('Start billing.').isHidden());
+  await page.locator('li summary').first().click();
+  await page.getByText('Start billing.').waitFor();
+  await open('#/topic/orders');
+  await page.getByText('Start mail.').waitFor();
+});
+
+test('a finding links to its record', async () => {
+  await broker.say('CREATE orders partitions=2', 'PUT orders/0 good', 'PUT orders/1 poison', 'PUT orders/1 later');
+  // A real stall takes half a minute to be named.
+  const stall = { cause: 'stuck', severity: 'problem', group: 'billing', topic: 'orders', text: 'Stuck.' };
+  const findings = [{ ...stall, partition: 1, offset: 0 }, { ...stall, partition: null, offset: null }];
+  await page.route('**/api/explain*', (route) => route.fulfill({ json: { summary: '2 findings.', findings, notes: [] } }));
+  await open();
+  await follow(page.getByRole('link', { name: 'Open the record' }));
+  await page.getByRole('article').getByText('poison').waitFor();
+  await eventually(async () => assert.deepEqual(await column(3), ['poison', 'later']));
+});
