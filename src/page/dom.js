@@ -66,20 +66,45 @@ export const field = (props) => h('input', { autocomplete: 'off', spellcheck: 'f
 /** The field that `/` leads to. */
 export const search = (label, props) => field({ type: 'search', placeholder: label, 'aria-label': label, 'aria-keyshortcuts': '/', ...props });
 
-/** Copies what `text()` returns. `navigator.clipboard` exists only on this machine or with TLS, so the older way is the one that works. */
+/**
+ * Copies `text`, and shows the result for a moment in place of the button's `label`.
+ * `navigator.clipboard` exists only on this machine or with TLS, so this uses the older API.
+ */
+export function copyText(/** @type {string} */ text, /** @type {HTMLElement} */ button, /** @type {string} */ label) {
+  const area = h('textarea');
+  area.value = text;
+  button.after(area);
+  area.select();
+  button.textContent = document.execCommand('copy') ? 'Copied' : 'Refused';
+  area.remove();
+  button.focus();
+  setTimeout(() => { button.textContent = label; }, 1500);
+}
+
+/** Copies what `text()` returns. */
 export function copyButton(text, label = 'Copy') {
-  const button = h('button.copy', { type: 'button', onclick: copy }, label);
-  function copy() {
-    const area = h('textarea');
-    area.value = text();
-    button.after(area);
-    area.select();
-    button.textContent = document.execCommand('copy') ? 'Copied' : 'Refused';
-    area.remove();
-    button.focus();
-    setTimeout(() => { button.textContent = label; }, 1500);
-  }
+  const button = h('button.copy', { type: 'button', onclick: () => copyText(text(), button, label) }, label);
   return button;
+}
+
+/** A menu of buttons and links. It closes on a choice, on Escape and on a click elsewhere. */
+export function popupMenu(/** @type {HTMLElement[]} */ ...items) {
+  const element = h('div.popup.popup-menu', { popover: true, onclick: () => element.hidePopover(), onkeydown }, items);
+  function onkeydown(/** @type {KeyboardEvent} */ event) {
+    const all = [...element.children];
+    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (!step) return;
+    event.preventDefault();
+    all.at((all.indexOf(event.target) + step) % all.length).focus();
+  }
+  function openAt(/** @type {HTMLElement} */ anchor) {
+    element.showPopover();
+    const { left, bottom } = anchor.getBoundingClientRect();
+    element.style.left = `${Math.max(0, Math.min(left, innerWidth - element.offsetWidth - 8))}px`;
+    element.style.top = `${scrollY + Math.max(0, Math.min(bottom + 4, innerHeight - element.offsetHeight - 8))}px`;
+    element.firstElementChild.focus();
+  }
+  return Object.assign(element, { openAt });
 }
 
 const isHttps = location.protocol === 'https:';
@@ -98,7 +123,7 @@ function connect() {
 export function commandLine(line) {
   const code = h('code');
   let now = line;
-  const element = h('div.command', {}, h('pre', { tabindex: 0, 'aria-label': 'Command' }, code), copyButton(() => now));
+  const element = h('div.command', {}, h('pre', { tabindex: 0, role: 'group', 'aria-label': 'Command' }, code), copyButton(() => now));
   element.change = (next) => {
     now = next;
     put(code, next);

@@ -3,9 +3,9 @@
 import { download } from './api.js';
 import { showAvroTimes } from './avro_times.js';
 import { decoded, lacksSchema, textOf } from './decode.js';
-import { copyButton, endpoint, facts, h, miniBroker, netcat, shown } from './dom.js';
+import { copyButton, copyText, endpoint, facts, h, miniBroker, netcat, popupMenu, shown } from './dom.js';
 import { fieldsOfTokens, headerField, headerInteger } from './fields.js';
-import { fromBase64, hex, hexPairs, layout, many, shell, size, time, toSubject, toTopic, utc, zoneName } from './format.js';
+import { fromBase64, hex, hexPairs, layout, many, shell, size, time, toRecord, toSubject, toTopic, utc, zoneName } from './format.js';
 import { excerpt, markIn, unescaped } from './highlight.js';
 
 /** @typedef {import('./search.js').LogRecord} LogRecord */
@@ -119,7 +119,7 @@ function readable(/** @type {object} */ record, /** @type {string} */ part, /** 
 /** A header is `[name, value]`, or `[name, null, base64]`. */
 function headers(record, href, onfield) {
   const { headers: list = [], headers_bytes: length } = record;
-  if (length) return [h('h3', {}, 'Headers'), h('p.quiet', {}, `${size(length)}, too long to be shown. `, h('a', { href, download: '' }, 'Download all headers'))];
+  if (length) return [h('h2', {}, 'Headers'), h('p.quiet', {}, `${size(length)}, too long to be shown. `, h('a', { href, download: '' }, 'Download all headers'))];
   if (!list.length) return [];
   let isCut = false;
   const bytes = (base64) => {
@@ -140,7 +140,7 @@ function headers(record, href, onfield) {
       for (const match of matchesIn(record, 'header')) if (match.name === name) markIn(cell, match);
       return clickable(cell, headerField([name, value, base64]), onfield);
     }));
-  return [h('h3', {}, many(list.length, 'header')), h('dl.headers', {}, ...rows), isCut && h('p.quiet', {}, h('a', { href, download: '' }, 'Download all headers'))];
+  return [h('h2', {}, many(list.length, 'header')), h('dl.headers', {}, ...rows), isCut && h('p.quiet', {}, h('a', { href, download: '' }, 'Download all headers'))];
 }
 
 function commands(topic, record) {
@@ -190,21 +190,40 @@ function copyLinks(/** @type {string} */ topic, /** @type {LogRecord} */ { parti
   return [isOther && h('a.copy.primary', { href: `${href}?to=${origin}` }, `Send back to ${origin}`), h('a.copy', { href }, 'Produce a copy')];
 }
 
+/** A button and its menu. */
+function copyMenu(/** @type {string} */ topic, /** @type {LogRecord} */ record, /** @type {HTMLElement[]} */ downloads) {
+  const label = 'Copy or download…';
+  const button = h('button.copy', { type: 'button', onclick: open }, label);
+  const item = (/** @type {string} */ name, /** @type {() => string} */ text) => (
+    h('button', { type: 'button', onclick: () => copyText(text(), button, label) }, name));
+  // The address of a search holds its open record. That of a lookup may hold an age, or nothing.
+  const link = () => (/[?&]record=/.test(location.hash) ? location.href : new URL(toRecord(topic, record.partition, record.offset), location.href).href);
+  const menu = popupMenu(
+    item('Copy link', link),
+    item('Copy as JSON', () => jsonLine(record)),
+    ...Object.entries(commands(topic, record)).map(([name, line]) => item(`Copy as ${name} command`, () => line)),
+    ...downloads);
+  // The browser then tells screen readers the menu's state, and closes it on a second click.
+  button.popoverTargetElement = menu;
+  function open(/** @type {Event} */ event) {
+    if (menu.matches(':popover-open')) return;
+    event.preventDefault();
+    menu.openAt(button);
+  }
+  return [button, menu];
+}
+
 /** `controls` join the record's own actions. */
 export function card(topic, record, /** @type {{ zone?: string, onfield?: OnField, controls?: HTMLElement[] }} */ { zone = '', onfield, controls = [] } = {}) {
   const { partition, offset } = record;
-  const lines = commands(topic, record);
   const at = (part) => `${download(topic, partition, offset, part)}${record.uncommitted ? '?isolation=uncommitted' : ''}`;
   const has = { key: kind(record, 'key') !== 'null', value: !/^(null|tombstone)$/.test(kind(record, 'value')) };
-  const title = (/** @type {string} */ part, /** @type {string} */ name) => h('h3', {}, name,
+  const title = (/** @type {string} */ part, /** @type {string} */ name) => h('h2', {}, name,
     has[part] && h('small', {}, size(record[`${part}_bytes`] ?? bytesOf(record, part).length)),
     textOf(record, part) && !record[`${part}_bytes`] ? copyButton(() => textOf(record, part), `Copy ${part}`) : null);
+  const downloads = ['value', 'key'].filter((part) => has[part]).map((part) => h('a', { href: at(part), download: '' }, `Download the ${part}`));
   return h('article.record', { 'aria-label': `Record ${offset}` },
-    h('div.tools.pinned', {}, copyLinks(topic, record), controls),
-    h('div.tools', {}, h('span', {}, 'Copy as'), ...Object.entries(lines).map(([name, line]) => copyButton(() => line, name)),
-      copyButton(() => jsonLine(record), 'JSON')),
-    (has.key || has.value) && h('div.tools', {}, h('span', {}, 'Download'),
-      ...['value', 'key'].filter((part) => has[part]).map((part) => h('a.copy', { href: at(part), download: '' }, part))),
+    h('div.tools.pinned', {}, copyLinks(topic, record), copyMenu(topic, record, downloads), controls),
     facts([
       ['Offset', h('a', { href: `${toTopic(topic)}/${partition}?offset=${offset}`, title: 'See how it is found' }, `${partition} / ${offset}`)],
       [`Time (${zoneName(zone)})`, timeOf(record, zone)],

@@ -1,6 +1,6 @@
 // The pane beside the results: one record, and the menu of a field that is clicked.
 
-import { copyButton, h, shown } from './dom.js';
+import { h, popupMenu, shown } from './dom.js';
 import { card } from './record.js';
 
 /** @typedef {import('./fields.js').Field} Field */
@@ -10,11 +10,11 @@ const CONDITION_MAX = 500;
 
 /** @param {{ topic: string, onclose: () => void, onfilter: (condition: string) => void, oncolumn: (name: string) => void }} options */
 export function recordPane({ topic, onclose, onfilter, oncolumn }) {
-  const element = h('aside', { 'aria-label': 'Record', onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === 'Escape' && !menu.matches(':popover-open') && onclose() });
-  const menu = h('div.popup.field-menu', { popover: true });
+  const element = h('aside', { 'aria-label': 'Record', onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === 'Escape' && !element.querySelector(':popover-open') && onclose() });
+  const menu = popupMenu();
 
   function onfield(/** @type {Field} */ { name, json }, /** @type {HTMLElement} */ anchor) {
-    const item = (/** @type {() => void} */ action, /** @type {any[]} */ ...label) => h('button', { type: 'button', onclick: () => { menu.hidePopover(); action(); } }, ...label);
+    const item = (/** @type {() => void} */ action, /** @type {any[]} */ ...label) => h('button', { type: 'button', onclick: action }, ...label);
     const operators = json.length > CONDITION_MAX ? [] : /^-?\d/.test(json) ? ['=', '!=', '>', '<'] : ['=', '!='];
     const subject = name.replace(/^(partition|offset|timestamp)$/, 'value.$1');
     const conditions = operators.map((operator) => `${subject} ${operator} ${json}`);
@@ -22,17 +22,13 @@ export function recordPane({ topic, onclose, onfilter, oncolumn }) {
     if (name !== 'key') items.push(item(() => oncolumn(name), 'Show as a column'));
     if (items.length === 0) return;
     menu.replaceChildren(...items);
-    menu.showPopover();
-    const { left, bottom } = anchor.getBoundingClientRect();
-    menu.style.left = `${Math.max(0, Math.min(left, innerWidth - menu.offsetWidth - 8))}px`;
-    menu.style.top = `${Math.min(bottom + 4, innerHeight - menu.offsetHeight - 8)}px`;
-    items[0].focus();
+    menu.openAt(anchor);
   }
 
   return {
     element,
     show(/** @type {import('./search.js').LogRecord} */ record, /** @type {string} */ zone) {
-      const controls = [copyButton(() => location.href, 'Copy link'), h('button.copy.close', { type: 'button', 'aria-label': 'Close', onclick: onclose }, '×')];
+      const controls = [h('button.copy.close', { type: 'button', 'aria-label': 'Close', onclick: onclose }, '×')];
       element.replaceChildren(card(topic, record, { zone, onfield, controls }), h('p.quiet', {}, 'Click a field to filter by it, or to make it a column.'), menu);
       element.classList.add('open');
       element.querySelector('.hit')?.scrollIntoView({ block: 'nearest' });
