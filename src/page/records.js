@@ -182,10 +182,14 @@ class RecordsView {
     const [, partition, offset] = /^(\d+)-(\d+)$/.exec(this.query.record) ?? [];
     if (!offset) return null;
     const alone = queryFor(this.query, { partition, offset });
-    const [record] = await new Search(this.topic, { ...this.query, ...alone }).next({ max: 1 }, signal);
+    // A finding names a group's position, which may be a transaction marker or a compacted offset.
+    if (this.query.from === offset) alone.to = this.query.to;
+    const [record] = await new Search(this.topic, { ...this.query, ...alone, order: 'oldest', follow: '' }).next({ max: 1 }, signal);
     if (!record) return `The record ${partition} / ${offset} was not found. Retention or compaction may have deleted it.`;
     this.pane.show(record, this.query.zone);
-    return null;
+    if (idOf(record) === this.query.record) return null;
+    this.remember({ record: idOf(record) });
+    return `There is no record at offset ${offset}, so the next one is open.`;
   }
 
   /** Runs one task at a time, which Stop ends. It may return a message. */
