@@ -5,7 +5,7 @@ import { answerSection } from './answer.js';
 import { Refusal, insist } from './api.js';
 import { h, heading, notice, put, shown } from './dom.js';
 import { factTable, finding, foldedSection, message, recordLink, suggestedCommand } from './findings.js';
-import { ago, count, groupLabel, many, time, toGroup, unescaped } from './format.js';
+import { ago, causeLabel, count, groupLabel, many, time, toGroup, unescaped } from './format.js';
 import { topology } from './topology.js';
 
 /**
@@ -40,7 +40,7 @@ const groupTable = (/** @type {Group[]} */ groups) => factTable(groups, {
   Group: (it) => h('a', { href: toGroup(unescaped(it.group)) }, shown(groupLabel(it.group))),
   Members: (it) => count(it.members),
   Lag: (it) => count(it.lag),
-  Diagnosis: (it) => it.cause.replaceAll('_', ' '),
+  Diagnosis: (it) => causeLabel(it.cause),
 });
 
 const findingRow = (/** @type {string} */ topic, /** @type {Finding} */ { warning, text, advice, command, partition, offset }) => finding(warning ? 'Warning' : 'Fact',

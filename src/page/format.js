@@ -144,6 +144,9 @@ export const groupLabel = (/** @type {string} */ name) => name || '(empty name)'
 /** The topics in which the broker keeps its own state. */
 export const isInternal = (/** @type {string} */ name) => ['__consumer_offsets', '__transaction_state', '_schemas'].includes(name);
 
+/** A group also has the cause `catching_up` while more arrives than it consumes. */
+export const causeLabel = (/** @type {string} */ cause) => (cause === 'catching_up' ? 'behind' : cause.replaceAll('_', ' '));
+
 export const toTopic = (name) => `#/topic/${encode(name)}`;
 export const toSubject = (/** @type {string} */ name, version = 0) => `#/schemas/${encode(name)}${version ? `?version=${version}` : ''}`;
 /** Opens a record, beside the list of those that follow it. */

@@ -5,7 +5,7 @@ import { get, getGroup, poll } from './api.js';
 import { DETAIL, lagChart } from './chart.js';
 import { commandLine, facts, h, miniBroker, notice, put, renew, search, shown } from './dom.js';
 import { factTable, finding, foldedSection, message, section, suggestedCommand } from './findings.js';
-import { ago, count, groupLabel, many, named, ranges, span, toGroup, toRecord, toTopic } from './format.js';
+import { ago, causeLabel, count, groupLabel, many, named, ranges, span, toGroup, toRecord, toTopic } from './format.js';
 import { exclusive } from './forms.js';
 import { groupForms } from './group_forms.js';
 import { barred, charted, flagged, keyed, ranking, shortened, table } from './list.js';
@@ -27,7 +27,7 @@ export function groups({ main, signal }) {
   const all = table(signal, 'Groups', 'group.typed', {
     Group: ({ group }) => groupLabel(group),
     Lag: ranking(keyed(({ lag }) => lag, (lag, { held }) => withHeld(behind(lag), held))),
-    Diagnosis: flagged(({ problem }) => problem, ({ cause = '', problem }) => `${problem ? '! ' : ''}${cause.replaceAll('_', ' ')}`),
+    Diagnosis: flagged(({ problem }) => problem, ({ cause = '', problem }) => `${problem ? '! ' : ''}${causeLabel(cause)}`),
     'Last hour': charted(({ history }) => [history?.lag ?? []]),
     Members: keyed(({ members }) => members, count),
     Type: ({ type }) => type,

@@ -1,7 +1,7 @@
 // Who writes a topic and who reads it, in one picture.
 
 import { h, s, shown } from './dom.js';
-import { ago, count, groupLabel, many, named, toGroup, unescaped } from './format.js';
+import { ago, causeLabel, count, groupLabel, many, named, toGroup, unescaped } from './format.js';
 
 /**
  * @typedef {import('./explain.js').Client} Client
@@ -35,7 +35,7 @@ function groupBoxes(overview, diagnosed, findings) {
   return [...byName].map(([group, { members, lag, cause = '' }]) => ({
     name: groupLabel(group),
     href: toGroup(group),
-    detail: [members ? many(members, 'member') : 'no members', cause !== 'no_members' && cause.replaceAll('_', ' ')].filter(Boolean).join(' · '),
+    detail: [members ? many(members, 'member') : 'no members', cause !== 'no_members' && causeLabel(cause)].filter(Boolean).join(' · '),
     lag,
     isIdle: members === 0,
     isProblem: findings.some((it) => it.group === group && it.severity === 'problem'),
