@@ -124,9 +124,9 @@ function headers(record, href, onfield) {
   let isCut = false;
   const bytes = (base64) => {
     const all = fromBase64(base64);
-    if (all.length <= HEADER_HEX) return h('pre.hex', {}, hex(all));
+    if (all.length <= HEADER_HEX) return h('pre.hex', { tabindex: 0 }, hex(all));
     isCut = true;
-    return [h('pre.hex', {}, hex(all.subarray(0, HEADER_HEX))), h('small', {}, `… ${size(all.length)} in all`)];
+    return [h('pre.hex', { tabindex: 0 }, hex(all.subarray(0, HEADER_HEX))), h('small', {}, `… ${size(all.length)} in all`)];
   };
   const content = (name, value, base64) => {
     const integer = headerInteger([name, value, base64]);

@@ -73,7 +73,8 @@ test('axe-core finds nothing with a record open', async () => {
 
 test('a link to a position without a record opens the next one, and says so', async () => {
   await broker.say('PUT orders gone', 'PUT orders next', 'PUT orders last', 'TRIM orders 1');
-  await open('#/topic/orders/records?partition=0&from=0&record=0-0');
+  // `open` would wait for this address, which the view replaces.
+  await page.goto(`http://127.0.0.1:${broker.port}/#/topic/orders/records?partition=0&from=0&record=0-0`);
   await page.getByText('There is no record at offset 0').waitFor();
   await page.getByRole('article').getByText('next').waitFor();
 });
