@@ -99,9 +99,10 @@ export function popupMenu(/** @type {HTMLElement[]} */ ...items) {
   }
   function openAt(/** @type {HTMLElement} */ anchor) {
     element.showPopover();
-    const { left, bottom } = anchor.getBoundingClientRect();
+    const { left, top, bottom } = anchor.getBoundingClientRect();
+    const fitsBelow = bottom + 4 + element.offsetHeight <= innerHeight;
     element.style.left = `${Math.max(0, Math.min(left, innerWidth - element.offsetWidth - 8))}px`;
-    element.style.top = `${scrollY + Math.max(0, Math.min(bottom + 4, innerHeight - element.offsetHeight - 8))}px`;
+    element.style.top = `${scrollY + Math.max(0, fitsBelow ? bottom + 4 : top - 4 - element.offsetHeight)}px`;
     element.firstElementChild.focus();
   }
   return Object.assign(element, { openAt });
