@@ -111,14 +111,8 @@ impl Concern {
             (true, true) => Rank::Note,
             (true, false) => return None,
         };
-        let client = match &*subject.client {
-            "" => "A client".to_owned(),
-            id => format!("Client {}", in_quotes(id.as_bytes())),
-        };
-        let text = format!(
-            "{client} at {} was refused: {}",
-            subject.host, refusal.reason
-        );
+        let client = refused_client(refusal);
+        let text = format!("{client} was refused: {}", refusal.reason);
         let mut request = vec![subject.api.clone()];
         for (label, name) in [
             ("of group", &subject.group),
@@ -163,6 +157,14 @@ impl Concern {
                     && self.topic == earlier.topic
             }
         }
+    }
+}
+
+pub(super) fn refused_client(refusal: &Refusal) -> String {
+    let host = &refusal.subject.host;
+    match &*refusal.subject.client {
+        "" => format!("A client at {host}"),
+        id => format!("Client {} at {host}", in_quotes(id.as_bytes())),
     }
 }
 

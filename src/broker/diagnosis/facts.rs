@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::positions::Position;
 use crate::api::share::{JobCounts, ShareProgress};
 use crate::api::{GroupKind, PartitionKey};
+use crate::broker::Refusal;
 use crate::broker::groups::view::MemberSession;
 pub(super) use crate::broker::read::batch_fetch::PartitionFetch as Fetch;
 
@@ -24,10 +25,10 @@ pub(super) struct Facts<'a> {
     pub(super) has_assignment: bool,
     /// Topics that its consumers ask for, and that do not exist.
     pub(super) missing_topics: Vec<&'a str>,
-    /// The last consumer that could not join: when, why, and the fix.
-    pub(super) refused_join: Option<(Duration, String, String)>,
-    /// The last commit that failed for another reason than membership: when, why, and the fix.
-    pub(super) refused_commit: Option<(Duration, String, String)>,
+    /// The last consumer that could not join.
+    pub(super) refused_join: Option<&'a Refusal>,
+    /// The last commit that failed for another reason than membership.
+    pub(super) refused_commit: Option<&'a Refusal>,
     /// Whether the members send heartbeats only between records, so that one that hangs sends none.
     pub(super) heartbeats_show_progress: bool,
     /// The queue whose replays it tracks.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::evidence::{Client, Evidence};
 use super::facts::Facts;
 use super::{Viewer, hash, insert_bounded, is_within};
-use crate::api::{ErrorCode, Now, RequestError, as_word};
+use crate::api::{ErrorCode, Now, RequestError};
 use crate::broker::{Broker, Refusal, RefusalKind};
 use crate::fs::Fs;
 use crate::murmur2::murmur2;
@@ -64,11 +64,7 @@ fn refused_topic<'r>(refusal: &'r Refusal, client: &Client, now: Duration) -> Op
 }
 
 fn names_group(refusal: &Refusal, group: &[u8]) -> bool {
-    refusal
-        .subject
-        .group
-        .as_ref()
-        .is_some_and(|name| name.as_bytes() == group)
+    refusal.subject.group.as_deref().map(str::as_bytes) == Some(group)
 }
 
 /// Whether the refusal keeps a consumer from working in its group.
@@ -81,7 +77,7 @@ fn prevents_join(refusal: &Refusal) -> bool {
 }
 
 /// See [`Facts::refused_commit`].
-fn refused_commit(refusal: &Refusal, group: &[u8]) -> Option<(Duration, String, String)> {
+fn prevents_commit(refusal: &Refusal) -> bool {
     let is_commit = match &*refusal.subject.api {
         "OffsetCommit" | "TxnOffsetCommit" => true,
         "COMMIT" | "AddOffsetsToTxn" => refusal.kind == RefusalKind::Limit,
@@ -91,13 +87,7 @@ fn refused_commit(refusal: &Refusal, group: &[u8]) -> Option<(Duration, String, 
         &*refusal.subject.error,
         "UNKNOWN_MEMBER_ID" | "FENCED_MEMBER_EPOCH" | "FENCED_INSTANCE_ID"
     );
-    (is_commit && !is_former_member && names_group(refusal, group)).then(|| {
-        (
-            refusal.last.mono,
-            refusal.reason.clone(),
-            refusal.fix.clone(),
-        )
-    })
+    is_commit && !is_former_member
 }
 
 /// The `FindCoordinator` requests of a client that has not used the group since.
@@ -171,35 +161,10 @@ impl<F: Fs> Broker<F> {
         }
         let refusals = viewer.visible_refusals();
         work::charge(refusals.len() * work::ITEM);
-        let refused = refusals
-            .iter()
-            .find(|it| names_group(it, facts.group) && prevents_join(it));
-        facts.refused_join = refused.map(|refusal| {
-            let Refusal {
-                subject,
-                reason,
-                fix,
-                ..
-            } = refusal;
-            let client = match &*subject.client {
-                "" => "A client".to_owned(),
-                id => format!("Client {}", as_word(id.as_bytes())),
-            };
-            let evidence = format!("{client} at {} cannot be a member: {reason}.", subject.host);
-            let fix = if fix.is_empty() {
-                "change its settings"
-            } else {
-                fix
-            };
-            (
-                refusal.last.mono,
-                evidence,
-                format!("To let it join, {fix}."),
-            )
-        });
-        facts.refused_commit = refusals
-            .iter()
-            .find_map(|it| refused_commit(it, facts.group));
+        let group = facts.group;
+        let own = || refusals.iter().copied().filter(|it| names_group(it, group));
+        facts.refused_join = own().find(|it| prevents_join(it));
+        facts.refused_commit = own().find(|it| prevents_commit(it));
         for lookup in self.observations.lookups.unjoined(facts.group, now.mono) {
             // Several applications may share a client id, so the refusal nearest in time is taken.
             let missing = refusals

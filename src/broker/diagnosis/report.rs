@@ -11,15 +11,13 @@ use super::evidence::Evidence;
 use super::facts::{Facts, Member, Partition, Presence, distance};
 use super::notes::notes;
 use super::{Viewer, span};
-use crate::api::{Piece, counted, escaped, quoted};
+use crate::api::{counted, escaped, quoted};
 use crate::auth::Resource;
 use crate::broker::Broker;
-use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::format::compression::Codec;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
 use crate::record::Isolation;
-use crate::storage::BatchLimits;
 use crate::work;
 
 /// The most topics, partitions or members in a report. Those that need attention are kept.
@@ -308,25 +306,9 @@ impl<F: Fs> Broker<F> {
         let (topic, number, offset) = diagnosis.place.as_ref()?;
         work::charge(work::FILE);
         let key = self.store.partition_key(topic, *number)?;
-        let limits = BatchLimits {
-            max_bytes: 1,
-            made_bytes: 1,
-            has_to: true,
-        };
         let log = &mut self.store.written(key).ok()?.log;
-        let (found, _) = log
-            .read_batches_isolated(Isolation::Uncommitted, *offset, limits)
-            .ok()?;
-        let piece = found.piece?;
-        let head = match &piece {
-            Piece::Bytes(bytes) => BatchHead::parse(bytes),
-            Piece::File(range) => {
-                let mut bytes = [0; HEAD_BYTES];
-                range.file.read_at(&mut bytes, range.position).ok()?;
-                BatchHead::parse(&bytes)
-            }
-        };
-        let codec = head.ok()?.attributes.codec().ok()?;
+        let batch = log.batch_origin(*offset).ok().filter(|it| it.bytes > 0)?;
+        let codec = batch.codec;
         // Every client has gzip.
         if !matches!(codec, Codec::None | Codec::Gzip)
             && matches!(
@@ -342,7 +324,7 @@ impl<F: Fs> Broker<F> {
             Codec::None => "without compression".to_owned(),
             codec => format!("compressed with {codec}, which the client must support"),
         };
-        let size = counted(piece.len(), "byte");
+        let size = counted(batch.bytes, "byte");
         diagnosis.evidence.push(format!(
             "Offset {offset} of {topic}/{number} is in a batch of {size}, {compression}."
         ));

@@ -19,6 +19,8 @@ const SEARCH_BYTES: u64 = 64 * 1024;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BatchOrigin {
     pub(crate) last_offset: i64,
+    /// Its stored size; 0 at the end of the log.
+    pub(crate) bytes: u32,
     pub(crate) is_idempotent: bool,
     pub(crate) is_transactional: bool,
     pub(crate) is_aborted: bool,
@@ -29,12 +31,15 @@ impl<F: Fs> Log<F> {
     /// The origin of the batch that holds a record. In the older record formats, each record is a batch without a producer.
     pub(crate) fn batch_origin(&mut self, offset: i64) -> Result<BatchOrigin, Error> {
         work::charge(2 * work::CALL);
-        let (last_offset, head) = self
+        let (last_offset, bytes, head) = self
             .batch_at(offset)?
-            .map_or((offset, None), |(entry, head)| (entry.last_offset, head));
+            .map_or((offset, 0, None), |(entry, head)| {
+                (entry.last_offset, entry.length, head)
+            });
         let is_transactional = head.is_some_and(|head| head.attributes.is_transactional());
         Ok(BatchOrigin {
             last_offset,
+            bytes,
             is_idempotent: head.is_some_and(|head| head.producer_id >= 0),
             is_transactional,
             codec: head

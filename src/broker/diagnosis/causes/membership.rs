@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{AFTERMATH, Case, Cause, Diagnosis, LATE, problem, remark, waiting};
 use crate::api::{GroupKind, as_word, counted};
+use crate::broker::diagnosis::answer::refused_client;
 use crate::broker::diagnosis::evidence::{Activity, RECENT, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Member, Partition, Presence, distance};
 use crate::broker::diagnosis::members::{Departure, Exit, member_name};
@@ -48,16 +49,19 @@ pub(super) fn exit_detail(departure: &Departure) -> Option<&'static str> {
 }
 
 impl Case<'_> {
-    fn last_departure(&self) -> Option<&Departure> {
+    pub(super) fn last_departure(&self) -> Option<&Departure> {
         self.evidence.members.departures.back()
     }
 
     pub(super) fn member_refused(&self) -> Option<Diagnosis> {
-        let (at, evidence, advice) = self.facts.refused_join.as_ref()?;
-        let is_recent = is_within(Some(*at), AFTERMATH, self.now);
-        let is_unresolved = !self.is_reading && self.evidence.members.last_join < Some(*at);
-        (is_recent || is_unresolved)
-            .then(|| problem(Cause::MemberRefused, evidence.clone(), advice))
+        let refusal = self.facts.refused_join?;
+        let (at, client) = (Some(refusal.last.mono), refused_client(refusal));
+        let evidence = format!("{client} cannot be a member: {}.", refusal.reason);
+        let fix = Some(&*refusal.fix).filter(|fix| !fix.is_empty());
+        let advice = format!("To let it join, {}.", fix.unwrap_or("change its settings"));
+        let is_unresolved = !self.is_reading && self.evidence.members.last_join < at;
+        (is_within(at, AFTERMATH, self.now) || is_unresolved)
+            .then(|| problem(Cause::MemberRefused, evidence, &advice))
     }
 
     pub(super) fn unknown_topic(&self) -> Option<Diagnosis> {
@@ -143,9 +147,7 @@ impl Case<'_> {
 
     pub(super) fn waiting_for_member(&self) -> Option<Diagnosis> {
         let facts = self.facts;
-        let stall = self
-            .longest_stall()
-            .min(self.evidence.reading_for(self.now));
+        let stall = self.longest_active_stall();
         let is_endless = facts.is_rebalancing && stall >= self.evidence.patience(false);
         // Members learn of a rebalance from their next heartbeat.
         let is_late = !is_within(self.evidence.members.last_join, SAMPLE_INTERVAL, self.now);

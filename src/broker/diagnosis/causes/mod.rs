@@ -23,6 +23,8 @@ pub(super) const LATE: Duration = Duration::from_secs(15);
 /// How long a rebalance loop or a loss is reported after its last sign.
 const AFTERMATH: Duration = Duration::from_mins(1);
 
+const KEEP_UP: &str = "Raise the topic's retention, or let the consumers keep up.";
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Cause {
     #[default]
@@ -142,7 +144,6 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
         Case::replay,
         Case::not_authorized,
         Case::commit_refused,
-        Case::jumped,
         Case::records_deleted,
         Case::jobs_failing,
         Case::rebalance_loop,
@@ -268,6 +269,12 @@ impl<'a> Case<'a> {
         stalls.max().unwrap_or_default()
     }
 
+    /// Leaves out the time without a consumer.
+    fn longest_active_stall(&self) -> Duration {
+        let stalls = self.partitions().map(|it| self.stall(it));
+        stalls.max().unwrap_or_default()
+    }
+
     fn offline(&self) -> Option<Diagnosis> {
         let advice = "Fix the cause in the broker's log, and restart the broker.";
         let partition = self.partitions().find(|partition| partition.is_offline);
@@ -289,11 +296,8 @@ impl<'a> Case<'a> {
         if self.unread == 0 {
             return Some(healthy(Cause::UpToDate, evidence));
         }
-        let diagnosis = Diagnosis {
-            advice: Some("To return the new dead letters to their topics:".to_owned()),
-            ..healthy(Cause::NoMembers, evidence)
-        };
-        Some(diagnosis.with_command("queues replay", queue))
+        let advice = "To return the new dead letters to their topics:";
+        Some(remark(Cause::NoMembers, evidence, advice).with_command("queues replay", queue))
     }
 
     fn not_authorized(&self) -> Option<Diagnosis> {
@@ -302,35 +306,36 @@ impl<'a> Case<'a> {
     }
 
     fn commit_refused(&self) -> Option<Diagnosis> {
-        let (at, reason, fix) = self.facts.refused_commit.as_ref()?;
+        let refusal = self.facts.refused_commit?;
+        let (at, reason, fix) = (refusal.last.mono, &refusal.reason, &refusal.fix);
         let is_unresolved = (self.unread > 0 || self.facts.partitions.is_empty())
-            && self.evidence.last_commit <= Some(*at + SAMPLE_INTERVAL);
-        (is_unresolved && is_within(Some(*at), FRESH, self.now)).then(|| Diagnosis {
+            && self.evidence.last_commit <= Some(at + SAMPLE_INTERVAL);
+        (is_unresolved && is_within(Some(at), FRESH, self.now)).then(|| Diagnosis {
             is_problem: true,
             detail: Some("the broker refuses its commits".to_owned()),
             advice: (!fix.is_empty()).then(|| sentence(fix)),
             ..healthy(
                 Cause::NotCommitting,
-                format!("A commit was refused {}: {reason}.", self.ago(*at)),
+                format!("A commit was refused {}: {reason}.", self.ago(at)),
             )
         })
     }
 
-    /// After a while, it becomes a note.
-    fn jumped(&self) -> Option<Diagnosis> {
+    /// A jump whose last sign is at most `window` old.
+    fn jumped(&self, window: Duration) -> Option<Diagnosis> {
         let jump = latest_jump(self.facts, self.now)?;
         let last_sign = self.evidence.deleted.map(|(at, _)| at).max(Some(jump.at));
-        (jump.partition.deleted() > 0 || is_within(last_sign, AFTERMATH, self.now)).then(|| {
-            Diagnosis {
-                command: Some(jump.command),
-                ..problem(Cause::RecordsDeleted, jump.text, GO_BACK)
-                    .at(jump.partition, jump.partition.earliest)
-            }
-        })
+        let mut diagnosis = problem(Cause::RecordsDeleted, jump.text, GO_BACK);
+        diagnosis.command = Some(jump.command);
+        diagnosis.detail = Some("it then jumped over existing ones".to_owned());
+        (jump.partition.deleted() > 0 || is_within(last_sign, window, self.now))
+            .then(|| diagnosis.at(jump.partition, jump.partition.earliest))
     }
 
     fn records_deleted(&self) -> Option<Diagnosis> {
-        let advice = "Raise the topic's retention, or let the consumers keep up.";
+        if let Some(jump) = self.jumped(AFTERMATH) {
+            return Some(jump);
+        }
         if let Some(partition) = self.partitions().find(|partition| partition.deleted() > 0) {
             let (count, earliest) = (counted(partition.deleted(), "offset"), partition.earliest);
             let elsewhere = match self.facts.deleted() {
@@ -343,7 +348,7 @@ impl<'a> Case<'a> {
             let evidence = format!(
                 "{partition} now begins at offset {earliest}, {count} after the group's position{elsewhere}."
             );
-            return Some(problem(Cause::RecordsDeleted, evidence, advice).at(partition, earliest));
+            return Some(problem(Cause::RecordsDeleted, evidence, KEEP_UP).at(partition, earliest));
         }
         let (at, count) = self.evidence.deleted.filter(|_| !self.facts.is_filtered)?;
         let evidence = format!(
@@ -352,7 +357,7 @@ impl<'a> Case<'a> {
             self.ago(at)
         );
         is_within(Some(at), AFTERMATH, self.now)
-            .then(|| problem(Cause::RecordsDeleted, evidence, advice))
+            .then(|| problem(Cause::RecordsDeleted, evidence, KEEP_UP))
     }
 
     fn jobs_failing(&self) -> Option<Diagnosis> {

@@ -135,7 +135,7 @@ impl<'a> Case<'a> {
         Some(diagnosis.with_command(&command, self.facts.group))
     }
 
-    fn stall(&self, partition: &Partition<'_>) -> Duration {
+    pub(super) fn stall(&self, partition: &Partition<'_>) -> Duration {
         let stall = self.evidence.stall(partition, self.now);
         stall.min(self.evidence.reading_for(self.now))
     }
@@ -250,27 +250,30 @@ impl<'a> Case<'a> {
         }
     }
 
+    pub(super) fn skipped_at_start(&self) -> Option<Diagnosis> {
+        let topic = self.partitions().find(|it| it.skipped() > 0)?.topic;
+        let skipped: u64 = self.partitions().map(Partition::skipped).sum();
+        let evidence = format!(
+            "The group had no committed offset, and began after {}. It gets only newer ones.",
+            counted(skipped, "existing record")
+        );
+        let advice = "That is what auto.offset.reset=latest does, the default of most clients; earliest starts a new group at the beginning. To read the older records in this group, stop its consumers and run:";
+        let command = format!("groups reset --topic={topic} --to-earliest");
+        Some(remark(Cause::StartedAtEnd, evidence, advice).with_command(&command, self.facts.group))
+    }
+
     /// Nothing is left to read.
     fn at_end(&self) -> Diagnosis {
-        let skipped: u64 = self.partitions().map(Partition::skipped).sum();
         let in_lag = self
             .partitions()
             .any(|it| it.committed.is_none() && it.skipped() > 0);
-        if let Some(partition) = self.partitions().find(|it| it.skipped() > 0)
+        if let Some(mut diagnosis) = self.skipped_at_start()
             && (in_lag || !self.partitions().any(Partition::has_grown))
         {
-            let evidence = format!(
-                "The group had no committed offset, and began after {}. It gets only newer ones.",
-                counted(skipped, "existing record")
-            );
-            let advice = "That is what auto.offset.reset=latest does, the default of most clients; earliest starts a new group at the beginning. To read the older records in this group, stop its consumers and run:";
-            let cause = if in_lag {
-                Cause::StartedAtEnd
-            } else {
-                Cause::UpToDate
-            };
-            let command = format!("groups reset --topic={} --to-earliest", partition.topic);
-            return remark(cause, evidence, advice).with_command(&command, self.facts.group);
+            if !in_lag {
+                diagnosis.cause = Cause::UpToDate;
+            }
+            return diagnosis;
         }
         // The broker has not seen the consumer start, so it may have read these records or skipped them.
         let has_passed =
@@ -432,7 +435,7 @@ impl<'a> Case<'a> {
         {
             return None;
         }
-        let time = self.partitions().map(|it| self.stall(it)).max()?;
+        let time = self.longest_active_stall();
         let batch: u64 = self.partitions().map(|it| self.evidence.backlog(it)).sum();
         let arrived = self.unread.saturating_sub(batch);
         let is_outgrown = arrived.min(self.evidence.arrivals_in(time)) > batch.max(TREND_LAG_MIN);

@@ -1,16 +1,14 @@
 //! Which causes and notes of a group belong in the short answer, and how high.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use super::membership::{exit_advice, exit_detail};
-use super::{Case, Cause, Diagnosis, LATE, problem};
+use super::{Case, Cause, Diagnosis, KEEP_UP, LATE, problem};
 use crate::api::{GroupKind, as_word, counted, first_sentence};
 use crate::auth::shell_command;
 use crate::broker::diagnosis::answer::{Concern, FRESH, Rank};
 use crate::broker::diagnosis::evidence::{Evidence, FIRST_PATIENCE, PATIENCE, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Facts, Partition};
-use crate::broker::diagnosis::jumps::{GO_BACK, latest_jump};
 use crate::broker::diagnosis::members::{Departure, Exit};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::diagnosis::{is_within, notes};
@@ -59,34 +57,31 @@ pub(in crate::broker::diagnosis) fn rank(
 }
 
 impl Diagnosis {
-    pub(in crate::broker) fn into_concerns(
-        self,
-        group: &Rc<[u8]>,
-    ) -> impl Iterator<Item = Concern> + use<> {
+    pub(in crate::broker) fn into_concerns(mut self, group: &[u8]) -> Vec<Concern> {
+        let surprises = std::mem::take(&mut self.surprises);
+        let own = self.rank.map(|rank| self.into_concern(rank, group));
+        own.into_iter().chain(surprises).collect()
+    }
+
+    fn into_concern(self, rank: Rank, group: &[u8]) -> Concern {
         let (cause, words) = self.cause.words();
         let detail = self.detail.map(|it| format!(": {it}")).unwrap_or_default();
-        let own = self.rank.map(|rank| Concern {
-            group: Some(Rc::clone(group)),
+        let text = format!("Group {} {words}{detail}", as_word(group));
+        Concern {
+            group: Some(group.into()),
             topic: self.place.map(|place| place.0),
             evidence: self.evidence.first().map(|it| first_sentence(it)),
             hot_topic: self.hot_topic,
             advice: self.advice,
             command: self.command.map(|words| format!("mini-broker {words}")),
-            ..Concern::new(
-                rank,
-                cause,
-                &format!("Group {} {words}{detail}", as_word(group)),
-            )
-        });
-        own.into_iter().chain(self.surprises)
+            ..Concern::new(rank, cause, &text)
+        }
     }
 }
 
 impl<'a> Case<'a> {
     fn rank(&self, diagnosis: &Diagnosis) -> Option<Rank> {
-        let stall = self
-            .longest_stall()
-            .min(self.evidence.reading_for(self.now));
+        let stall = self.longest_active_stall();
         let has_failed = !matches!(self.evidence.members.last_exit(), None | Some(Exit::Closed));
         match diagnosis.cause {
             // Its consumer may run on a schedule, or have been retired.
@@ -163,60 +158,30 @@ impl<'a> Case<'a> {
         starts.filter(|(_, start)| self.is_fresh(start.at) && !start.is_ambiguous)
     }
 
-    fn reset_command(&self, topic: &str) -> String {
-        let command = format!("mini-broker groups reset --topic={topic} --to-earliest");
-        shell_command(&command, self.facts.group)
-    }
-
     fn earlier_jump(&self) -> Option<Concern> {
-        let jump = latest_jump(self.facts, self.now).filter(|it| self.is_fresh(it.at));
-        let (cause, words) = Cause::RecordsDeleted.words();
-        if let Some(jump) = jump {
-            let words = format!("{words}, and then jumped over existing ones");
-            return Some(Concern {
-                command: Some(format!("mini-broker {}", jump.command)),
-                ..self.concern(Rank::Notice, cause, &words, &jump.text, GO_BACK)
-            });
-        }
-        let (partition, _) = self.fresh_starts().find(|(_, start)| {
-            start
-                .committed
-                .is_some_and(|offset| offset + 1 < start.earliest)
+        let loss = self.jumped(FRESH).or_else(|| {
+            let has_missed = |it: &Start| it.committed.is_some_and(|next| next + 1 < it.earliest);
+            let (partition, start) = self.fresh_starts().find(|(_, it)| has_missed(it))?;
+            let evidence = notes::jump(partition, self.now)?;
+            Some(problem(Cause::RecordsDeleted, evidence, KEEP_UP).at(partition, start.earliest))
         })?;
-        let advice = "Raise the topic's retention, or let the consumers keep up.";
-        Some(self.concern(
-            Rank::Notice,
-            cause,
-            words,
-            &notes::jump(partition, self.now)?,
-            advice,
-        ))
+        Some(loss.into_concern(Rank::Notice, self.facts.group))
     }
 
     fn lost_member(&self) -> Option<Concern> {
-        self.evidence
-            .members
-            .departures
-            .iter()
-            .rev()
-            .find_map(|departure| {
-                let detail = exit_detail(departure).filter(|_| self.is_fresh(departure.at))?;
-                let has_left_records = self
-                    .fresh_starts()
-                    .any(|(_, it)| it.at >= departure.at && it.offset < it.end);
-                let words = format!("gets any uncommitted records again: {detail}");
-                let is_timeout = departure.exit() != Exit::Died
-                    && self.evidence.members.last_join >= Some(departure.at);
-                (has_left_records || is_timeout).then(|| {
-                    self.concern(
-                        Rank::Notice,
-                        "member_lost",
-                        &words,
-                        &departure.sentence(self.now),
-                        &exit_advice(departure),
-                    )
-                })
-            })
+        let members = &self.evidence.members;
+        members.departures.iter().rev().find_map(|departure| {
+            let detail = exit_detail(departure).filter(|_| self.is_fresh(departure.at))?;
+            let has_left_records = self
+                .fresh_starts()
+                .any(|(_, it)| it.at >= departure.at && it.offset < it.end);
+            let words = format!("gets any uncommitted records again: {detail}");
+            let is_timeout =
+                departure.exit() != Exit::Died && members.last_join >= Some(departure.at);
+            let (evidence, advice) = (departure.sentence(self.now), exit_advice(departure));
+            (has_left_records || is_timeout)
+                .then(|| self.concern(Rank::Notice, "member_lost", &words, &evidence, &advice))
+        })
     }
 
     fn commits_one_short(&self) -> Option<Concern> {
@@ -256,10 +221,7 @@ impl<'a> Case<'a> {
     /// A consumer got as far as one record, asked for it again, and left. Nothing has moved since.
     fn gave_up(&self) -> Option<Concern> {
         let last = self
-            .evidence
-            .members
-            .departures
-            .back()
+            .last_departure()
             .filter(|it| self.is_fresh(it.at) && it.exit() == Exit::Closed)?;
         let was_stuck = |it: &Partition<'_>| {
             last.at + self.evidence.stall(it, self.now) >= self.now + SAMPLE_INTERVAL
@@ -275,13 +237,16 @@ impl<'a> Case<'a> {
             return None;
         }
         let records = self.candidates(&waiting.clone().collect::<Vec<_>>());
-        let words = format!("does not get past {records}, and may fail on that record");
-        let stop = problem(Cause::NoMembers, String::new(), "See the consumer's log.");
+        let group = as_word(self.facts.group);
+        let evidence = last.sentence(self.now);
+        let stop = problem(Cause::NoMembers, evidence, "See the consumer's log.");
         let stop = self.with_record(stop, waiting);
-        let (evidence, advice) = (last.sentence(self.now), stop.advice?);
         Some(Concern {
-            command: stop.command.map(|words| format!("mini-broker {words}")),
-            ..self.concern(Rank::Notice, "stuck_at_record", &words, &evidence, &advice)
+            cause: "stuck_at_record",
+            text: format!(
+                "Group {group} does not get past {records}, and may fail on that record."
+            ),
+            ..stop.into_concern(Rank::Notice, self.facts.group)
         })
     }
 
@@ -322,10 +287,7 @@ impl<'a> Case<'a> {
     fn redelivery(&self) -> Option<Concern> {
         // What such a member had fetched beyond its commit, it had not processed.
         if self
-            .evidence
-            .members
-            .departures
-            .back()
+            .last_departure()
             .is_some_and(Departure::committed_at_close)
         {
             return None;
@@ -346,23 +308,9 @@ impl<'a> Case<'a> {
         if !(self.is_fresh(began.at) || gets_nothing && self.is_reading) {
             return None;
         }
-        let skipped: u64 = self.partitions().map(Partition::skipped).sum();
-        let evidence = format!(
-            "It had no committed offset, and began after {}.",
-            counted(skipped, "existing record")
-        );
-        let advice = "Set auto.offset.reset=earliest for new groups; most clients default to latest. To read the topic from its start, stop the consumers and run:";
-        let (cause, words) = Cause::StartedAtEnd.words();
-        Some(Concern {
-            command: Some(self.reset_command(partition.topic)),
-            ..self.concern(
-                Rank::notice_if(gets_nothing || has_gap),
-                cause,
-                words,
-                &evidence,
-                advice,
-            )
-        })
+        let rank = Rank::notice_if(gets_nothing || has_gap);
+        let diagnosis = self.skipped_at_start()?;
+        Some(diagnosis.into_concern(rank, self.facts.group))
     }
 
     fn mixed_subscriptions(&self) -> Option<Concern> {
@@ -452,9 +400,9 @@ impl<'a> Case<'a> {
     }
 
     fn resumed_at_end(&self) -> Option<Concern> {
-        let (partition, evidence) = self
+        let (topic, evidence) = self
             .fresh_starts()
-            .find_map(|(it, _)| Some((it, notes::resumed(it)?)))?;
+            .find_map(|(it, _)| Some((it.topic, notes::resumed(it)?)))?;
         let gets_nothing = self.facts.members <= 1
             && self
                 .fresh_starts()
@@ -462,8 +410,9 @@ impl<'a> Case<'a> {
         let words =
             "resumed at its committed offsets, which are at the end, so it gets only new records";
         let advice = "A committed offset overrides auto.offset.reset. To read everything again, stop the consumers and run:";
+        let command = format!("mini-broker groups reset --topic={topic} --to-earliest");
         gets_nothing.then(|| Concern {
-            command: Some(self.reset_command(partition.topic)),
+            command: Some(shell_command(&command, self.facts.group)),
             ..self.concern(Rank::Note, "resumed_at_end", words, &evidence, advice)
         })
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{Cause, Diagnosis, Group, fetch};
 use crate::api::{ConnectionId, GroupKind};
+use crate::broker::Refusal;
 use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
 use crate::broker::diagnosis::facts::{Member, Presence};
 use crate::broker::diagnosis::positions::Start;
@@ -143,7 +144,9 @@ fn heartbeats_between_records_explain_a_long_batch_but_not_forever() {
 fn a_refused_commit_is_not_blamed_on_the_application() {
     let found = Group::classic().is_named(Cause::NotCommitting, |group| {
         group.produce(1);
-        group.facts.refused_commit = Some((group.now(), "full".into(), "delete groups".into()));
+        let refusal = Box::leak(Box::<Refusal>::default());
+        (refusal.last.mono, refusal.fix) = (group.now(), "delete groups".into());
+        group.facts.refused_commit = Some(refusal);
     });
     assert_eq!(found.advice.unwrap(), "Delete groups.");
 }
@@ -181,8 +184,7 @@ fn falling_behind() -> Diagnosis {
 
 fn short_form(mut diagnosis: Diagnosis, rank: Rank) -> Concern {
     diagnosis.rank = Some(rank);
-    let group = b"g".as_slice().into();
-    diagnosis.into_concerns(&group).next().unwrap()
+    diagnosis.into_concerns(b"g").remove(0)
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Who writes and reads a topic, and why records may not reach it or them.
 
-use std::collections::HashSet;
 use std::rc::Rc;
 
 use super::case::{Case, NAMED_MAX, host, key_of, ranges};
@@ -190,6 +189,12 @@ fn unread<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> {
     ).brief(rank, &words))
 }
 
+fn records_outside(case: &Case<'_>, partitions: &[u32]) -> u64 {
+    let rows = case.scan.rows.iter();
+    let others = rows.filter(|row| !partitions.contains(&row.partition.min(LAST_PARTITION)));
+    others.map(|row| row.records).sum()
+}
+
 fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
     let verb = if client.is_connected() {
         "reads"
@@ -207,12 +212,7 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
     }
     let (start, partitions) = (client.start.get(), client.partitions());
     let mut code = "reader_without_group";
-    let others = case.scan.rows.iter().filter(|row| {
-        partitions
-            .binary_search(&row.partition.min(LAST_PARTITION))
-            .is_err()
-    });
-    let missed: u64 = others.map(|row| row.records).sum();
+    let missed = records_outside(case, &partitions);
     if missed > 0 {
         code = "reader_misses_partitions";
         sentences.push(format!(
@@ -254,13 +254,8 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
         .readers
         .iter()
         .filter(|it| it.settings.group == client.settings.group);
-    let read: HashSet<u32> = readers.flat_map(|it| it.partitions()).collect();
-    let unread = case
-        .scan
-        .rows
-        .iter()
-        .filter(|row| !read.contains(&row.partition.min(LAST_PARTITION)));
-    let missed: u64 = unread.map(|row| row.records).sum();
+    let read: Vec<u32> = readers.flat_map(|it| it.partitions()).collect();
+    let missed = records_outside(case, &read);
     if missed > 0 && client.is_connected() && began + SAMPLE_INTERVAL <= case.now.mono {
         let words = format!(
             "has a consumer that reads only partition {}, and misses {} in the others",

@@ -217,6 +217,7 @@ fn assemble(case: &Case<'_>, findings: Vec<Finding>, access: Access) -> TopicRep
     // Markers and aborted records take offsets too.
     let is_inexact = case.sample.transactional > 0 || case.sample.aborted > 0;
     let bound = if is_inexact { "at most " } else { "" };
+    let client_rows = |all: &[_]| all.iter().map(|it| clients::row(case, it)).collect();
     TopicReport {
         topic: case.topic.name.to_string(),
         summary: format!(
@@ -228,16 +229,8 @@ fn assemble(case: &Case<'_>, findings: Vec<Finding>, access: Access) -> TopicRep
         notes: notes(case, sample.as_ref(), access),
         sample,
         findings,
-        writers: case
-            .writers
-            .iter()
-            .map(|it| clients::row(case, it))
-            .collect(),
-        readers: case
-            .readers
-            .iter()
-            .map(|it| clients::row(case, it))
-            .collect(),
+        writers: client_rows(&case.writers),
+        readers: client_rows(&case.readers),
         groups: case.groups.iter().map(|it| it.row.clone()).collect(),
         partitions: largest_partitions(rows.clone(), access),
     }

@@ -48,8 +48,7 @@ pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Findin
         });
     let found = [
         slowness.or_else(|| writers.iter().find_map(|it| unbatched(case, it))),
-        writers.iter().find_map(|it| reconnects(case, it)),
-        short_lived_writers(case, &writers),
+        churn(case, &writers),
         writers.iter().find_map(|it| unacknowledged(case, it)),
     ];
     found.into_iter().flatten().collect()
@@ -176,44 +175,34 @@ fn is_short_lived(client: &Rc<Client>) -> bool {
         && 2 * (Rc::weak_count(client) as u64) < connections
 }
 
-fn churn(case: &Case<'_>, client: &Client, text: String) -> Finding {
+fn churn(case: &Case<'_>, writers: &[&Rc<Client>]) -> Option<Finding> {
+    let short_lived = writers.iter().filter(|it| is_short_lived(it));
+    let client = short_lived
+        .clone()
+        .rev()
+        .max_by_key(|it| it.connections.get())?;
+    let text = match (client.connections.get(), short_lived.count() as u64) {
+        (connections @ CHURN_CONNECTIONS_MIN.., _) => format!(
+            "{} opens a new connection for almost every record or batch: {} for {}.",
+            case.name(client),
+            counted(connections, "connection"),
+            counted(client.writes.get(), "write")
+        ),
+        // Java and kafka-python give each producer of a process a new client id.
+        (_, count @ CHURN_CONNECTIONS_MIN..) => format!(
+            "{count} producers each connected, wrote once and left, as when an application creates a new producer for every record."
+        ),
+        _ => return None,
+    };
     // A command that loads a file now and then is not slowed down by its connection.
     let is_per_record = client.records.get() < 2 * client.writes.get();
     let is_application = client.settings.protocol == "kafka";
     let rank = (is_per_record && is_application && case.is_fresh(client.seen.get()))
         .then_some(Rank::Notice);
-    Writers.warning("connection_per_write", text).advise(
+    Some(Writers.warning("connection_per_write", text).advise(
         "Create one producer and reuse it. A new one for each record is slow, cannot batch, and gives no order between its records and the next producer's.",
     )
-    .brief(rank, "gets a new producer for each record, which is slow")
-}
-
-fn reconnects(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
-    let connections = client.connections.get();
-    (connections >= CHURN_CONNECTIONS_MIN && is_short_lived(client)).then(|| {
-        churn(
-            case,
-            client,
-            format!(
-                "{} opens a new connection for almost every record or batch: {} for {}.",
-                case.name(client),
-                counted(connections, "connection"),
-                counted(client.writes.get(), "write")
-            ),
-        )
-    })
-}
-
-/// Java and kafka-python give each producer of a process a new client id.
-fn short_lived_writers(case: &Case<'_>, writers: &[&Rc<Client>]) -> Option<Finding> {
-    let client = writers.iter().find(|it| is_short_lived(it))?;
-    let count = writers.iter().filter(|it| is_short_lived(it)).count();
-    (count as u64 >= CHURN_CONNECTIONS_MIN).then(|| {
-        churn(case, client, format!(
-            "{} each connected, wrote once and left, as when an application creates a new producer for every record.",
-            counted(count, "producer")
-        ))
-    })
+    .brief(rank, "gets a new producer for each record, which is slow"))
 }
 
 fn unacknowledged(case: &Case<'_>, client: &Client) -> Option<Finding> {

@@ -177,45 +177,29 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
             format!("A record of {topic}/{partition} has a timestamp {ahead} in the future.")
         })
     };
-    let advice = "Check the producer's clock, and that it sends milliseconds. To refuse such records, lower message.timestamp.after.max.ms.";
+    let mut advice = "Check the producer's clock, and that it sends milliseconds. To refuse such records, lower message.timestamp.after.max.ms.".to_owned();
     // Segments roll on time if the later records are just as far ahead.
     let is_outlier = |(base_ms, partition): &(i64, u32)| {
         let last_ms = case.sample.last_times.get(partition);
         last_ms.is_some_and(|ms| base_ms.saturating_sub(*ms) > CLOCK_SKEW_MS)
     };
-    if let Some(record) = case
-        .scan
-        .newest_roll_base
-        .filter(is_outlier)
-        .and_then(describe)
-    {
+    let outlier = case.scan.newest_roll_base.filter(is_outlier);
+    let (text, effect) = if let Some(record) = outlier.and_then(describe) {
         let text = format!(
             "{record} It begins the active segment, so segment.ms counts from that time. While records with earlier timestamps follow, the segment stays active for longer."
         );
-        let advice = format!("To end the segment sooner, lower segment.bytes. {advice}");
-        return Some(
-            Lifetime
-                .warning("future_timestamps", text)
-                .advise(&advice)
-                .brief(
-                    Rank::Notice,
-                    "has timestamps in the future, which keep a segment from rolling and so delay retention",
-                ),
+        advice.insert_str(0, "To end the segment sooner, lower segment.bytes. ");
+        (text, "keep a segment from rolling and so delay retention")
+    } else {
+        let text = format!(
+            "{} Lookups by time stop at that record. Retention counts from its segment's last write instead.",
+            describe(case.scan.newest?)?
         );
-    }
-    let text = format!(
-        "{} Lookups by time stop at that record. Retention counts from its segment's last write instead.",
-        describe(case.scan.newest?)?
-    );
-    Some(
-        Lifetime
-            .warning("future_timestamps", text)
-            .advise(advice)
-            .brief(
-                Rank::Notice,
-                "has timestamps in the future, which mislead lookups by time",
-            ),
-    )
+        (text, "mislead lookups by time")
+    };
+    let words = format!("has timestamps in the future, which {effect}");
+    let finding = Lifetime.warning("future_timestamps", text);
+    Some(finding.advise(&advice).brief(Rank::Notice, &words))
 }
 
 fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
