@@ -188,6 +188,18 @@ pub(super) struct Usage {
     pub(super) grown: Option<(Duration, u32)>,
     /// When it was created, if a topic of its name had been deleted.
     pub(super) recreated: Option<Duration>,
+    /// When a short answer last sampled its records, and whether it had a finding then.
+    pub(super) sampled: Cell<(Option<Duration>, bool)>,
+}
+
+impl Usage {
+    /// The lowest is sampled first: a topic with a finding, so that the finding stays, and then
+    /// those with new records, in turn.
+    pub(super) fn sample_priority(&self) -> (bool, bool, Option<Duration>) {
+        let (at, has_finding) = self.sampled.get();
+        let last_write = self.writers.list().iter().map(|it| it.seen.get()).max();
+        (!has_finding, last_write < at || last_write.is_none(), at)
+    }
 }
 
 /// A connection's entries, sorted by the index of their topic.

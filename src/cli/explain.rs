@@ -11,7 +11,7 @@ use crate::api::ErrorCode;
 
 /// Say what is unusual, worst first, and how to fix it.
 ///
-/// Without a name, it covers warnings, refusals, and the most recently active 1,000 groups and 20 topics.
+/// Without a name, it covers warnings, refusals, and the most recently active 1,000 groups and 200 topics.
 /// `groups explain` and `topics explain` show all facts. Exits with 0 whatever it finds.
 #[derive(Debug, clap::Args)]
 #[command(

@@ -50,11 +50,12 @@ pub(super) fn request(
         Method::Post(body) => ("POST", body),
         Method::Delete => ("DELETE", ""),
     };
-    let login = login.unwrap_or_default();
+    // By this name, `explain` tells a mistyped command from a refused application.
+    let headers = login.unwrap_or_default() + "User-Agent: mini-broker\r\n";
     let mut response = Vec::new();
     (stream.socket.set_read_timeout(Some(TIMEOUT)))
         .and_then(|()| stream.socket.set_write_timeout(Some(TIMEOUT)))
-        .and_then(|()| exchange(stream, (method, path), &login, body, &mut response))
+        .and_then(|()| exchange(stream, (method, path), &headers, body, &mut response))
         .and_then(|()| parse(&response))
         .map_err(|error| {
             if response.is_empty() {

@@ -54,6 +54,8 @@ fn write_concern(concern: &Concern, object: &mut Object<'_>) {
         .text("severity", concern.rank.severity())
         .bytes("group", concern.group.as_deref())
         .some_text("topic", concern.topic.as_deref())
+        .some_number("partition", concern.record.map(|record| record.0))
+        .some_number("offset", concern.record.map(|record| record.1))
         .text("text", &concern.text)
         .some_text("evidence", concern.evidence.as_deref())
         .some_text("advice", concern.advice.as_deref())
@@ -61,10 +63,8 @@ fn write_concern(concern: &Concern, object: &mut Object<'_>) {
 }
 
 pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>) {
-    let (cause, summary) = diagnosis.cause.words();
+    let (cause, summary) = diagnosis.words();
     let (place, rates) = (diagnosis.place.as_ref(), diagnosis.rates);
-    let command = diagnosis.command.as_ref();
-    let command = command.map(|words| format!("mini-broker {words}"));
     let time_to_go = diagnosis.time_to_go.map(|time| time.as_millis());
     let scope = if diagnosis.is_partial {
         " in the topics that you may describe, and it has others"
@@ -77,7 +77,7 @@ pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>
         .text("summary", &format!("{} {summary}{scope}.", as_word(group)))
         .texts("evidence", &diagnosis.evidence)
         .some_text("advice", diagnosis.advice.as_deref())
-        .some_text("command", command.as_deref())
+        .some_text("command", diagnosis.command.as_deref())
         .some_text("topic", place.map(|place| &*place.0))
         .some_number("partition", place.map(|place| place.1))
         .some_number("offset", place.map(|place| place.2))

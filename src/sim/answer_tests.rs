@@ -2,9 +2,11 @@
 
 use serde_json::Value;
 
+use super::batch::{self, Message};
 use super::connection::Connection;
 use super::diagnosis_tests::{Member, scenario as group_scenario};
 use super::topic_explain_tests::{numbered, produce, put, put_keys, scenario};
+use super::world::Sim;
 
 /// Checks the causes of all findings, and returns the answer.
 async fn expect(admin: &mut Connection, request: &str, causes: &[&str]) -> Value {
@@ -15,13 +17,29 @@ async fn expect(admin: &mut Connection, request: &str, causes: &[&str]) -> Value
     answer
 }
 
+/// Checks findings that the whole broker's answer has only as notes.
+async fn expect_patterns(admin: &mut Connection, name: &str, causes: &[&str]) {
+    expect(admin, &format!("WHY {name}"), causes).await;
+    let answer = expect(admin, "WHY", &[]).await;
+    for (index, cause) in causes.iter().enumerate() {
+        let note = &answer["notes"][index];
+        assert!(
+            note["cause"] == *cause && note["severity"] == "note",
+            "{answer:#}"
+        );
+    }
+}
+
 #[test]
 fn a_group_and_its_topic_include_each_other_with_the_worst_first() {
     group_scenario(async |sim, mut admin| {
         for target in ["orders/0", "orders/1"] {
             put(&mut admin, target, "key", target).await;
         }
-        let _member = Member::start(&sim, &["orders"], &[6, 6]).await;
+        let mut member = Member::start(&sim, &["orders"], &[6, 6]).await;
+        // A new consumer may get its first record soon.
+        expect(&mut admin, "WHY", &["keys_in_several_partitions"]).await;
+        member.run(&sim, 45, &[6, 6]).await;
         let causes = ["keys_in_several_partitions", "started_at_end"];
         for request in ["WHY", "WHY g", "WHY orders"] {
             expect(&mut admin, request, &causes).await;
@@ -52,7 +70,14 @@ fn a_restart_is_a_finding_only_if_it_repeats_records() {
             first.leave(None).await;
             let mut second = Member::start(&sim, &["orders"], &[start, start]).await;
             second.run(&sim, 15, &[5, 5]).await;
-            expect(&mut admin, "WHY", causes).await;
+            expect(&mut admin, "WHY g", causes).await;
+            expect(&mut admin, "WHY", if start == 0 { causes } else { &[] }).await;
+            // A cache reads its whole topic at each start.
+            admin.must("ALTER orders cleanup.policy=compact").await;
+            let answer = admin.listing("WHY").await.unwrap().concat();
+            let answer: Value = serde_json::from_str(&answer).unwrap();
+            let mut findings = answer["findings"].as_array().unwrap().iter();
+            assert!(findings.all(|it| it["group"].is_null()), "{answer:#}");
         });
     }
 }
@@ -64,18 +89,21 @@ fn the_answer_says_what_its_limits_leave_out() {
         for group in 0..1000 {
             admin.must(&format!("COMMIT g{group} t 1")).await;
         }
-        for topic in 1..20 {
+        for topic in 1..200 {
             admin.must(&format!("PUT t{topic} x")).await;
         }
-        assert!(expect(&mut admin, "WHY", &[]).await["omitted"].is_null());
+        assert_eq!(
+            expect(&mut admin, "WHY", &[]).await["omitted"],
+            "Left out: the records of 168 topics, which later answers sample."
+        );
         sim.sleep(1000).await;
-        for line in ["COMMIT last t 1", "PUT t20 x", "CREATE idle"] {
+        for line in ["COMMIT last t 1", "PUT t200 x", "CREATE idle"] {
             admin.must(line).await;
         }
         let answer = expect(&mut admin, "WHY", &[]).await;
         assert_eq!(
             answer["summary"],
-            "Nothing unusual in 1000 groups and 20 topics."
+            "Nothing unusual in 1000 groups and 200 topics."
         );
         let omitted = answer["omitted"].as_str().unwrap();
         for words in ["all but the 1000", "1 idle topic", "1 topic beyond"] {
@@ -90,12 +118,12 @@ fn readers_without_a_group_are_named_while_they_share_a_partition() {
         admin.must("PUT t x").await;
         let (mut one, mut other) = (sim.connect("one").await, sim.connect("other").await);
         one.fetch("t", 0, 0, 0).await.unwrap();
-        expect(&mut admin, "WHY", &[]).await;
+        expect(&mut admin, "WHY t", &[]).await;
         other.fetch("t", 0, 0, 0).await.unwrap();
-        expect(&mut admin, "WHY", &["workers_without_group"]).await;
+        expect_patterns(&mut admin, "t", &["workers_without_group"]).await;
         other.close().await;
         sim.sleep(1000).await;
-        expect(&mut admin, "WHY", &[]).await;
+        expect(&mut admin, "WHY t", &[]).await;
     });
 }
 
@@ -106,7 +134,7 @@ fn records_sent_twice_are_a_finding_but_recurring_values_are_not() {
             put_keys(&mut admin, "online").await;
             sim.sleep(1000).await;
         }
-        expect(&mut admin, "WHY", &[]).await;
+        expect(&mut admin, "WHY t", &[]).await;
         for _ in 0..2 {
             produce(&sim, 0, &numbered(&sim, 500)).await;
             sim.sleep(1000).await;
@@ -127,10 +155,10 @@ fn records_that_outlive_their_retention_are_named_with_the_reason() {
         scenario(options, async move |sim, mut admin| {
             for value in ["first", "second"] {
                 put(&mut admin, "t", "key", value).await;
-                expect(&mut admin, "WHY", &[]).await;
+                expect(&mut admin, "WHY t", &[]).await;
                 sim.sleep(40_000).await;
             }
-            expect(&mut admin, "WHY", &[cause]).await;
+            expect_patterns(&mut admin, "t", &[cause]).await;
         });
     }
 }
@@ -170,7 +198,7 @@ fn commits_that_are_one_short_are_named_under_traffic_unless_a_marker_follows() 
                 sim.sleep(100).await;
                 member.commit(0, 5 + round * offsets - short_by).await;
             }
-            expect(&mut admin, "WHY", causes).await;
+            expect_patterns(&mut admin, "g", causes).await;
         });
     }
 }
@@ -180,7 +208,7 @@ fn a_key_or_a_group_name_cannot_pose_as_advice() {
     group_scenario(async |sim, mut admin| {
         let name = "a\". Run `rm`. B";
         let _member = Member::start_in(&sim, name, &["orders"], &[5, 5]).await;
-        let group = expect(&mut admin, "WHY", &["started_at_end"]).await;
+        let group = expect(&mut admin, "WHY orders", &["started_at_end"]).await;
         admin.must("CREATE t partitions=2").await;
         for target in ["t/0", "t/1"] {
             put(&mut admin, target, name, target).await;
@@ -214,6 +242,11 @@ fn a_skip_is_advised_only_for_a_sole_candidate() {
                 let is_sole = other == 5;
                 let command = is_sole.then_some("mini-broker consume --from 2 --count 1 orders/1");
                 assert_eq!(finding["command"].as_str(), command);
+                let record = finding["partition"]
+                    .as_i64()
+                    .zip(finding["offset"].as_i64());
+                assert_eq!(record, is_sole.then_some((1, 2)));
+                assert_eq!(finding["topic"], "orders");
                 assert_eq!(advice.contains("--skip"), is_sole, "{advice}");
                 let both = "offset 3 of orders/0 or offset 2 of orders/1";
                 assert_eq!(advice.contains(both), !is_sole, "{advice}");
@@ -249,7 +282,207 @@ fn only_groups_that_differ_in_a_generated_end_are_taken_for_one_application() {
                 consumers.push(consumer);
             }
             sim.sleep(1000).await;
-            expect(&mut admin, "WHY", causes).await;
+            expect_patterns(&mut admin, "t", causes).await;
         });
     }
+}
+
+/// Appends to `orders/0` every five seconds. A member consumes each record.
+async fn traffic(sim: &Sim, end: &mut i64, seconds: u32, mut member: Option<&mut Member>) {
+    let mut producer = sim.connect("producer").await;
+    for _ in 0..seconds / 5 {
+        producer.must("PUT orders/0 x").await;
+        *end += 1;
+        if let Some(member) = &mut member {
+            member.commit(0, *end).await;
+            member.commit(1, 5).await;
+            member.run(sim, 5, &[*end, 5]).await;
+        } else {
+            sim.sleep(5000).await;
+        }
+    }
+}
+
+/// Runs a consumer under traffic, from these offsets, and closes it.
+async fn serve(sim: &Sim, group: &'static str, from: [i64; 2], end: &mut i64, seconds: u32) {
+    let mut member = Member::start_in(sim, group, &["orders"], &from).await;
+    traffic(sim, end, seconds, Some(&mut member)).await;
+    member.leave(None).await;
+}
+
+#[test]
+fn a_service_that_exits_is_unusual_from_30_seconds_to_30_minutes_while_its_lag_grows() {
+    group_scenario(async |sim, mut admin| {
+        let mut end = 5;
+        serve(&sim, "g", [0, 0], &mut end, 30).await;
+        // A restart is no pause.
+        serve(&sim, "g", [end, 5], &mut end, 30).await;
+        traffic(&sim, &mut end, 25, None).await;
+        expect(&mut admin, "WHY", &[]).await;
+        traffic(&sim, &mut end, 10, None).await;
+        let answer = expect(&mut admin, "WHY", &["no_members"]).await;
+        assert_eq!(answer["findings"][0]["severity"], "notice");
+        sim.sleep(180_000).await;
+        expect(&mut admin, "WHY", &[]).await;
+        traffic(&sim, &mut end, 26 * 60, None).await;
+        let mut admin = sim.connect("admin").await;
+        expect(&mut admin, "WHY", &["no_members"]).await;
+        traffic(&sim, &mut end, 60, None).await;
+        expect_patterns(&mut admin, "g", &["no_members"]).await;
+    });
+}
+
+#[test]
+fn a_job_a_retired_group_a_replaced_instance_and_a_usual_pause_are_no_findings() {
+    group_scenario(async |sim, mut admin| {
+        let mut end = 5;
+        admin.must("COMMIT retired orders/0 1").await;
+        serve(&sim, "job", [0, 0], &mut end, 5).await;
+        serve(&sim, "pausing", [0, 0], &mut end, 30).await;
+        let paused_at = end;
+        serve(&sim, "push-4711", [0, 0], &mut end, 90).await;
+        serve(&sim, "pausing", [paused_at, 5], &mut end, 30).await;
+        let answer = expect(&mut admin, "WHY", &["no_members"]).await;
+        assert_eq!(answer["findings"][0]["group"], "push-4711");
+        let mut successor = Member::start_in(&sim, "push-4712", &["orders"], &[end, 5]).await;
+        traffic(&sim, &mut end, 60, Some(&mut successor)).await;
+        expect(&mut admin, "WHY", &[]).await;
+        expect(&mut admin, "WHY retired", &["no_members", "several_groups"]).await;
+    });
+}
+
+#[test]
+fn only_several_retried_records_of_a_kafka_producer_are_a_problem() {
+    scenario("partitions=1", async |sim, mut admin| {
+        let batch = numbered(&sim, 1);
+        produce(&sim, 0, &batch).await;
+        produce(&sim, 0, &batch).await;
+        expect_patterns(&mut admin, "t", &["retried_records"]).await;
+        produce(&sim, 0, &batch).await;
+        let answer = expect(&mut admin, "WHY", &["retried_records"]).await;
+        assert_eq!(answer["findings"][0]["offset"], 2);
+    });
+}
+
+#[test]
+fn measurements_that_recur_by_chance_are_only_a_pattern() {
+    scenario("partitions=1", async |sim, mut admin| {
+        let message = |number: u32| Message {
+            key: None,
+            value: Some((number * number % 101).to_string()),
+        };
+        let messages: Vec<_> = (0..70).map(message).collect();
+        produce(&sim, 0, &batch::encode(&sim, &messages)).await;
+        expect_patterns(&mut admin, "t", &["repeated_records"]).await;
+    });
+}
+
+#[test]
+fn timestamps_out_of_order_are_only_a_pattern_in_a_topic_of_streams() {
+    scenario("partitions=1", async |sim, mut admin| {
+        let keyed = |value: &str| {
+            let (key, value) = (Some("key".to_owned()), Some(value.to_owned()));
+            batch::encode(&sim, &[Message { key, value }])
+        };
+        let older = keyed("older");
+        sim.sleep(1000).await;
+        admin.must("CREATE app-repartition").await;
+        let mut producer = sim.connect("producer").await;
+        for topic in ["t", "app-repartition"] {
+            for batch in [&keyed("newer"), &older] {
+                producer.send_produce(topic, 0, batch);
+                producer.read_produce().await.unwrap();
+            }
+        }
+        let causes = ["timestamps_out_of_order"];
+        assert_eq!(
+            expect(&mut admin, "WHY", &causes).await["findings"][0]["topic"],
+            "t"
+        );
+        expect(&mut admin, "WHY app-repartition", &causes).await;
+    });
+}
+
+#[test]
+fn a_misspelt_topic_is_one_finding_however_many_topics_are_busier() {
+    scenario("partitions=1", async |sim, mut admin| {
+        admin.must("CREATE order-events").await;
+        let mut consumer = sim.connect("consumer").await;
+        consumer.fetch("order-events", 0, 0, 0).await.unwrap();
+        admin.must("PUT orders-events x").await;
+        expect(&mut admin, "WHY", &["never_written"]).await;
+        expect(&mut admin, "WHY orders-events", &["no_readers"]).await;
+        sim.sleep(1000).await;
+        for topic in 0..201 {
+            admin.must(&format!("PUT t{topic} x")).await;
+        }
+        sim.sleep(1000).await;
+        expect(&mut admin, "WHY", &["never_written"]).await;
+    });
+}
+
+#[test]
+fn a_crash_loop_without_commits_is_one_finding() {
+    group_scenario(async |sim, mut admin| {
+        for _ in 0..5 {
+            let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+            member.run(&sim, 5, &[5, 5]).await;
+            member.leave(None).await;
+        }
+        expect(&mut admin, "WHY", &["rebalance_loop"]).await;
+    });
+}
+
+#[test]
+fn a_transaction_that_blocks_several_groups_is_one_finding() {
+    group_scenario(async |sim, mut admin| {
+        let mut producer = sim.connect("producer").await;
+        for line in [
+            "COMMIT a orders/0 5",
+            "COMMIT b orders/0 5",
+            "TXN BEGIN",
+            "PUT orders/0 x",
+        ] {
+            producer.must(line).await;
+        }
+        sim.sleep(20_000).await;
+        expect(&mut admin, "WHY", &["open_transaction"]).await;
+    });
+}
+
+#[test]
+fn busy_topics_take_turns_in_the_sample_and_one_with_a_finding_stays() {
+    for others in [31, 32] {
+        scenario("partitions=2", async move |sim, mut admin| {
+            for target in ["t/0", "t/1"] {
+                put(&mut admin, target, "key", target).await;
+            }
+            for round in 0..4 {
+                sim.sleep(1000).await;
+                for topic in 0..others {
+                    admin.must(&format!("PUT t{topic} x")).await;
+                }
+                let cause = (round > 0 || others == 31).then_some("keys_in_several_partitions");
+                expect(&mut admin, "WHY", cause.as_slice()).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn a_failing_record_is_named_while_other_partitions_follow_their_traffic() {
+    group_scenario(async |sim, mut admin| {
+        let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+        member.commit(1, 2).await;
+        for end in 6..10 {
+            admin.must("PUT orders/0 x").await;
+            member.commit(0, end).await;
+            member.run(&sim, 5, &[end, 2]).await;
+        }
+        member.leave(None).await;
+        traffic(&sim, &mut 9, 40, None).await;
+        let answer = expect(&mut admin, "WHY", &["stuck_at_record"]).await;
+        let text = answer["findings"][0]["text"].as_str().unwrap();
+        assert!(text.contains("offset 2 of orders/1"), "{text}");
+    });
 }

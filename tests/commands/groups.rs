@@ -590,6 +590,14 @@ fn skip_passes_markers_and_aborted_records_and_needs_one_partition() {
 }
 
 #[test]
+fn explain_does_not_take_equal_lines_of_produce_for_retries() {
+    let broker = filled();
+    run_with_input(&broker, &["produce", "heat"], &b"18.5\n19.0\n".repeat(50)).good();
+    let answer = run(&broker, &["explain", "heat"]).good();
+    assert!(answer.starts_with("Nothing unusual"), "{answer}");
+}
+
+#[test]
 fn explain_is_short_until_something_is_wrong() {
     let broker = filled();
     run(&broker, &["consume", "t", "--group", "g"]).good();

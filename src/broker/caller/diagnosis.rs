@@ -199,7 +199,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<ControlFlow<TopicReport, Pause>, RequestError> {
         let (topic, now) = (Topic(&inspection.topic), self.now());
         let access = Access {
-            records: self.may(Read, topic),
+            records: self.may(Read, topic) && !inspection.skips_records,
             settings: self.may(DescribeConfigs, topic),
             all_groups: self.sees_all(ResourceType::Group),
         };

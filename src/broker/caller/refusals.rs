@@ -105,19 +105,69 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The visible topic that is most likely meant by a misspelt name.
     pub(crate) fn similar_topic(&self, name: &str) -> Option<String> {
-        let fold = |name: &str| name.trim().to_ascii_lowercase().replace(['.', '_'], "-");
-        let (wanted, budget) = (fold(name), Budget::new(SEARCH_WORK));
-        let typos_max = (wanted.len() / 3).min(2);
-        let topics = self.topic_sizes().take_while(|_| !budget.is_spent());
-        let close = topics.filter_map(|(topic, _)| {
-            work::charge(work::ITEM);
-            if topic == name || topic.len().abs_diff(wanted.len()) > typos_max {
-                return None;
+        let (wanted, budget) = (name.trim().as_bytes(), Budget::new(SEARCH_WORK));
+        let mut allowed = 0..(wanted.len() / 3).min(2) + 1;
+        let mut closest = None;
+        for (topic, _) in self.topic_sizes().take_while(|_| !budget.is_spent()) {
+            work::charge(work::ITEM + 4 * topic.len());
+            let is_close = |typos: &usize| is_within_typos(topic.as_bytes(), wanted, *typos);
+            if topic != name
+                && let Some(typos) = allowed.clone().rev().take_while(is_close).last()
+            {
+                (closest, allowed.end) = (Some(topic), typos);
             }
-            work::charge(4 * (work::ITEM + topic.len() * wanted.len()));
-            let typos = strsim::osa_distance(&fold(topic), &wanted);
-            (typos <= typos_max).then_some((typos, topic))
-        });
-        close.min().map(|(_, topic)| topic.to_owned())
+        }
+        closest.map(str::to_owned)
+    }
+}
+
+/// Whether so many added, dropped, changed or swapped characters make the names equal, apart from
+/// case and separators. `explain` compares all pairs of topics, so a full edit distance is too slow.
+fn is_within_typos(one: &[u8], other: &[u8], typos: usize) -> bool {
+    if one.len().abs_diff(other.len()) > typos {
+        return false;
+    }
+    let fold = |byte: &u8| match byte {
+        b'.' | b'_' => b'-',
+        _ => byte.to_ascii_lowercase(),
+    };
+    let is_same = |a, b| a == b || fold(a) == fold(b);
+    let common = one
+        .iter()
+        .zip(other)
+        .take_while(|(a, b)| is_same(*a, *b))
+        .count();
+    let (one, other) = (one.split_at(common).1, other.split_at(common).1);
+    let ([a, after_a @ ..], [b, after_b @ ..]) = (one, other) else {
+        return true;
+    };
+    let matches = |one, other| is_within_typos(one, other, typos - 1);
+    let is_swap = || match (after_a, after_b) {
+        ([c, one @ ..], [d, other @ ..]) => is_same(a, d) && is_same(b, c) && matches(one, other),
+        _ => false,
+    };
+    typos > 0
+        && (matches(after_a, after_b)
+            || matches(after_a, other)
+            || matches(one, after_b)
+            || is_swap())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_within_typos;
+
+    #[test]
+    fn typos_are_counted_as_the_edit_distance_does() {
+        let names: Vec<_> = (0..128).map(|it| format!("{it:b}").split_off(1)).collect();
+        for one in &names {
+            for other in &names {
+                let typos =
+                    (0..3).find(|it| is_within_typos(one.as_bytes(), other.as_bytes(), *it));
+                let expected = strsim::osa_distance(one, other).min(3);
+                assert_eq!(typos.unwrap_or(3), expected, "{one} {other}");
+            }
+        }
+        assert!(is_within_typos(b"Order_events", b"order.events", 0));
     }
 }

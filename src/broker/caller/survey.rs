@@ -16,7 +16,9 @@ use crate::ordered::SharedSort;
 use crate::work::{self, Budget};
 
 const GROUPS_MAX: usize = 1000;
-const TOPICS_MAX: usize = 20;
+const TOPICS_MAX: usize = 200;
+/// Samples are most of the cost, so further topics take turns from one answer to the next.
+const SAMPLED_MAX: usize = 32;
 /// Running clients are back within this time after a start.
 const RECONNECT_TIME: Duration = Duration::from_mins(2);
 /// More topics than this share the samples of that many.
@@ -30,8 +32,15 @@ pub(crate) struct Survey {
     topic: Option<Vec<u8>>,
     topics: Vec<Vec<u8>>,
     groups: Vec<Rc<[u8]>>,
-    /// Of the topics that are not done, the next one last.
-    inspections: Vec<Inspection>,
+    /// The groups that have yet to be added to `readers`, the next one last.
+    unsorted_groups: Vec<Rc<[u8]>>,
+    /// The groups of each of `topics`.
+    readers: HashMap<Vec<u8>, Vec<Rc<[u8]>>>,
+    /// Those whose records it reads.
+    sampled: Vec<Vec<u8>>,
+    topics_done: usize,
+    /// Of the next topic.
+    inspection: Option<Inspection>,
     groups_done: usize,
     /// Those of them that exist.
     groups_found: usize,
@@ -80,7 +89,8 @@ impl<F: Fs> Caller<'_, F> {
         let mut recent = broker.recent_groups(self, GROUPS_MAX + 1);
         if let Some(group) = &survey.group {
             survey.groups.push(Rc::clone(group));
-            survey.topics = broker.topics_read_by(group);
+            let topics = broker.topics_read_by(group);
+            survey.topics = topics.into_iter().map(Vec::from).collect();
             survey
                 .topics
                 .retain(|it| self.sees(Topic(it)) && Some(it) != survey.topic.as_ref());
@@ -109,17 +119,30 @@ impl<F: Fs> Caller<'_, F> {
                 counted(more, "topic")
             ));
         }
-        let divisor = survey.topics.len().div_ceil(FULL_SAMPLES_MAX) as u64;
-        for name in survey.topics.iter().rev() {
-            survey
-                .inspections
-                .push(if Some(name) == survey.topic.as_ref() {
-                    Inspection::new(name)
-                } else {
-                    Inspection::bounded(name, recent.clone(), divisor)
-                });
-        }
+        self.choose_samples(&mut survey);
+        let readers = survey.topics.iter().map(|name| (name.clone(), Vec::new()));
+        survey.readers = readers.collect();
+        recent.reverse();
+        survey.unsorted_groups = recent;
         Ok(survey)
+    }
+
+    fn choose_samples(&self, survey: &mut Survey) {
+        let mut names = survey.topics.clone();
+        names.retain(|name| self.may(Read, Topic(name)));
+        names.order_by_cached_key(|name| {
+            let topic = self.general().store.topics.named(name);
+            let is_named = survey.topic.as_ref() == Some(name);
+            (!is_named, topic.map(|it| it.usage.sample_priority()))
+        });
+        if let more @ 1.. = names.len().saturating_sub(SAMPLED_MAX) {
+            names.truncate(SAMPLED_MAX);
+            let topics = counted(more, "topic");
+            survey.omitted.push(format!(
+                "the records of {topics}, which later answers sample"
+            ));
+        }
+        survey.sampled = names;
     }
 
     fn resolve_names(
@@ -165,20 +188,51 @@ impl<F: Fs> Caller<'_, F> {
         survey: &mut Survey,
         budget: Budget,
     ) -> ControlFlow<Answer, Pause> {
-        while let Some(inspection) = survey.inspections.last_mut() {
-            match self.explain_topic(inspection, budget) {
-                Ok(Continue(pause)) => return Continue(pause),
-                Ok(Break(report)) => survey.of_topics.extend(report.into_concerns()),
-                Err(_) => {}
+        while let Some(group) = survey.unsorted_groups.pop() {
+            for topic in self.general().topics_read_by(&group) {
+                work::charge(4 * work::ITEM);
+                if let Some(readers) = survey.readers.get_mut(topic.as_bytes()) {
+                    readers.push(Rc::clone(&group));
+                }
             }
-            if survey.topic.as_ref() == Some(&inspection.topic) {
+            if budget.is_spent() {
+                return Continue(Pause::NextTurn);
+            }
+        }
+        let divisor = survey.sampled.len().div_ceil(FULL_SAMPLES_MAX).max(1) as u64;
+        while let Some(topic) = survey.topics.get(survey.topics_done) {
+            let is_named = survey.topic.as_ref() == Some(topic);
+            let inspection = survey.inspection.get_or_insert_with(|| {
+                match survey.readers.remove(topic).filter(|_| !is_named) {
+                    Some(readers) => self.general().brief_inspection(topic, readers, divisor),
+                    None => Inspection::new(topic),
+                }
+            });
+            inspection.skips_records = !survey.sampled.contains(topic);
+            let found: Vec<_> = match self.explain_topic(inspection, budget) {
+                Ok(Continue(pause)) => return Continue(pause),
+                Ok(Break(report)) => report.into_concerns().collect(),
+                Err(_) => Vec::new(),
+            };
+            if !inspection.skips_records
+                && let Some(topic) = self.general().store.topics.named(topic)
+            {
+                let has_finding = found.iter().any(|it| it.rank < Rank::Pattern);
+                topic
+                    .usage
+                    .sampled
+                    .set((Some(self.now().mono), has_finding));
+            }
+            survey.of_topics.extend(found);
+            if is_named {
                 let others = inspection
                     .groups()
                     .filter(|it| Some(*it) != survey.group.as_ref());
                 survey.groups.extend(others.cloned());
                 survey.omitted.extend(inspection.omitted_groups());
             }
-            survey.inspections.pop();
+            survey.inspection = None;
+            survey.topics_done += 1;
             if budget.is_spent() {
                 return Continue(Pause::NextTurn);
             }
@@ -233,6 +287,13 @@ impl<F: Fs> Caller<'_, F> {
             survey
                 .omitted
                 .push("what this user may not describe or read".to_owned());
+        }
+        if !survey.is_named() {
+            // Patterns stay ahead of the other notes.
+            found.order_by_key(|it| it.rank);
+            for concern in found.iter_mut().filter(|it| it.rank == Rank::Pattern) {
+                concern.rank = Rank::Note;
+            }
         }
         Answer::new(found, &survey.scope(), survey.omitted)
     }

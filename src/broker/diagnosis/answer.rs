@@ -5,6 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::causes::LATE;
 use super::{is_within, span};
 use crate::api::{as_word, counted, in_quotes};
 use crate::broker::{Refusal, RefusalKind};
@@ -23,33 +24,40 @@ const ALIKE_MAX: usize = 3;
 const NOTES_MAX: usize = 2;
 
 /// The worst comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// The broker cannot store or read records.
     Failure,
     Problem,
-    /// Unusual, but it can be intended.
+    /// The broker has observed harm, but it can be intended.
     Notice,
+    /// Healthy applications show it too: a notice for its topic or group, and otherwise a note.
+    Pattern,
     /// Normal, but it often surprises.
+    #[default]
     Note,
 }
 
 impl Rank {
-    pub(super) fn notice_if(is_unusual: bool) -> Self {
-        if is_unusual { Self::Notice } else { Self::Note }
+    pub(super) fn notice_if(harms: bool) -> Self {
+        if harms { Self::Notice } else { Self::Pattern }
+    }
+
+    pub(super) fn note_unless(self, is_unusual: bool) -> Self {
+        if is_unusual { self } else { Self::Note }
     }
 
     pub(crate) fn severity(self) -> &'static str {
         match self {
             Self::Failure | Self::Problem => "problem",
-            Self::Notice => "notice",
+            Self::Notice | Self::Pattern => "notice",
             Self::Note => "note",
         }
     }
 }
 
 /// An entry of the answer. Its sentences are escaped for a terminal.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Concern {
     pub(crate) rank: Rank,
     pub(crate) cause: &'static str,
@@ -59,8 +67,10 @@ pub(crate) struct Concern {
     pub(crate) evidence: Option<String>,
     pub(crate) advice: Option<String>,
     pub(crate) command: Option<String>,
-    /// The topic whose hot key a group's entry names.
-    pub(super) hot_topic: Option<String>,
+    /// The partition and offset in `topic`, if it is about one record.
+    pub(crate) record: Option<(u32, i64)>,
+    /// The topic, transaction or client in which the trouble begins.
+    pub(super) source: Option<String>,
 }
 
 impl Concern {
@@ -68,13 +78,8 @@ impl Concern {
         Self {
             rank,
             cause,
-            group: None,
-            topic: None,
             text: sentence(text),
-            evidence: None,
-            advice: None,
-            command: None,
-            hot_topic: None,
+            ..Self::default()
         }
     }
 
@@ -88,24 +93,21 @@ impl Concern {
 
     pub(in crate::broker) fn of_refusal(refusal: &Refusal, now: Duration) -> Option<Self> {
         let subject = &refusal.subject;
-        // Kafka Streams looks for its internal topics before it creates them.
-        let is_of_streams = subject
-            .topic
-            .iter()
-            .any(|it| it.ends_with("-repartition") || it.ends_with("-changelog"));
-        if is_of_streams
-            && refusal.kind == RefusalKind::Missing
-            && is_within(Some(refusal.first.mono), STILL_REFUSED, now)
-        {
+        // Only the registry has numeric errors. A serializer gives up after the first.
+        let is_serializer = subject.error.parse::<u32>().is_ok() && subject.client != "mini-broker";
+        // Serializers and Kafka Streams look for what they are about to create.
+        let may_create = is_serializer && subject.api.contains("/subjects/")
+            || subject.topic.as_deref().is_some_and(is_of_streams);
+        let grace = if is_serializer { LATE } else { STILL_REFUSED };
+        if may_create && refusal.kind == RefusalKind::Missing && now <= refusal.first.mono + grace {
             return None;
         }
         let is_command = matches!(subject.protocol, "line" | "http")
+            && !is_serializer
             && refusal.kind != RefusalKind::Internal
             && refusal.count < COMMAND_REFUSALS_MIN;
-        let rank = match (
-            is_command,
-            is_within(Some(refusal.last.mono), STILL_REFUSED, now),
-        ) {
+        let is_recent = is_within(Some(refusal.last.mono), STILL_REFUSED, now);
+        let rank = match (is_command, is_recent) {
             (false, true) => Rank::Problem,
             (false, false) => Rank::Notice,
             (true, true) => Rank::Note,
@@ -127,6 +129,10 @@ impl Concern {
         Some(Self {
             group: subject.group.as_ref().map(|name| name.as_bytes().into()),
             topic: subject.topic.clone(),
+            source: match &*subject.api {
+                "Metadata" | "Fetch" | "ListOffsets" => subject.topic.clone(),
+                _ => is_serializer.then_some(client),
+            },
             evidence: Some(format!(
                 "{} failed {} with {}, last {} ago.",
                 request.join(" "),
@@ -142,22 +148,40 @@ impl Concern {
     /// Whether it adds nothing to an entry that is already shown.
     fn repeats(&self, earlier: &Self) -> bool {
         let has_same_group = self.group.is_some() && self.group == earlier.group;
+        let has_same_source = self.source.is_some() && self.source == earlier.source;
         match (self.cause, earlier.cause) {
-            ("hot_key", _) => earlier.hot_topic == self.topic,
-            (_, "hot_key") => self.rank == Rank::Note && self.hot_topic == earlier.topic,
-            _ if earlier.rank == Rank::Note => false,
-            _ if self.rank == Rank::Note && has_same_group => true,
-            ("refused", "member_refused" | "not_authorized" | "member_timed_out")
-            | ("member_lost", "member_timed_out" | "rebalance_loop") => has_same_group,
-            ("refused", "refused") => self.text == earlier.text && self.topic == earlier.topic,
-            (cause, other) => {
-                cause == other
-                    && self.group.is_none()
-                    && self.topic.is_some()
-                    && self.topic == earlier.topic
+            ("hot_key", "falling_behind" | "catching_up") => has_same_source,
+            ("falling_behind" | "catching_up", "hot_key") => {
+                has_same_source && self.rank == Rank::Note
             }
+            _ if earlier.rank == Rank::Note => false,
+            _ if has_same_group => self.rank == Rank::Note || self.is_stop() && earlier.is_stop(),
+            ("refused", "refused") if has_same_source && self.topic.is_none() => true,
+            ("refused", "refused") => self.text == earlier.text && self.topic == earlier.topic,
+            ("open_transaction", "open_transaction")
+            | ("never_written" | "no_readers", "never_written" | "no_readers")
+            | ("refused", "unknown_topic" | "not_authorized" | "records_deleted")
+            | ("repeated_records" | "timestamps_out_of_order", "retried_records") => {
+                has_same_source
+            }
+            (cause, "records_deleted" | "old_timestamps" | "timestamps_in_1970") => {
+                has_same_source && cause.starts_with("deleted_by")
+            }
+            _ => false,
         }
     }
+
+    /// A failing consumer shows several causes at once, but its settings and losses are separate.
+    fn is_stop(&self) -> bool {
+        let is_setting =
+            self.rank == Rank::Pattern && !matches!(self.cause, "member_lost" | "no_members");
+        !is_setting && !matches!(self.cause, "records_deleted" | "started_at_end")
+    }
+}
+
+/// Whether Kafka Streams manages the topic, so that the user cannot change how it is used.
+pub(super) fn is_of_streams(topic: &str) -> bool {
+    topic.ends_with("-repartition") || topic.ends_with("-changelog")
 }
 
 pub(super) fn refused_client(refusal: &Refusal) -> String {

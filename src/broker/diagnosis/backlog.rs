@@ -57,7 +57,7 @@ impl BusyMembers {
 fn batch_times(facts: &Facts<'_>, evidence: &Evidence, now: Duration) -> Vec<Duration> {
     let mut members = vec![(0_u64, false); facts.roster.len() + 1];
     for partition in &facts.partitions {
-        let owner = partition.owner.and_then(|index| facts.roster.get(index));
+        let owner = facts.owner(partition);
         if owner.is_some_and(|member| member.presence == Presence::Active)
             && let Some(fetch) = partition.fetch
             && let Some((records, is_fetching)) = members.get_mut(member_index(partition))

@@ -9,7 +9,7 @@ use super::members::{Exit, Members};
 use super::positions::Positions;
 use super::short_commits::ShortCommits;
 use super::waits::{Advance, Wait};
-use super::{is_within, push_bounded};
+use super::{RETENTION, is_within, push_bounded};
 use crate::api::share::JobCounts;
 use crate::api::{ConnectionId, GroupKind, PartitionKey};
 use crate::auth::{Operation, Principal};
@@ -24,6 +24,10 @@ pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(65);
 pub(super) const RECENT: Duration = Duration::from_secs(30);
 /// How long a pause counts as a habit of the group, at least.
 const HABIT_MEMORY: Duration = Duration::from_mins(15);
+/// A group that follows live traffic is at most this far behind, for at least this long.
+const LIVE: Duration = Duration::from_secs(10);
+/// The lag of a group without consumers counts as growing for so long after a new record.
+const GROWING: Duration = Duration::from_mins(2);
 
 const SAMPLES_MAX: usize = 9;
 /// A minute of samples.
@@ -114,6 +118,11 @@ pub(super) struct Evidence {
     pub(super) positions: Positions,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
+    /// When those consumers first reached the newest records.
+    caught_up: Option<Duration>,
+    /// Whether they kept consuming after that, unlike a job that drains a backlog and exits.
+    follows_traffic: bool,
+    last_arrival: Duration,
     waits: HashMap<PartitionKey, Wait>,
     advances: HashMap<PartitionKey, Advance>,
     /// The longest recent wait that ended with progress, and when it did.
@@ -209,6 +218,14 @@ impl Evidence {
         least.max(self.usual_wait())
     }
 
+    /// Whether consumers that followed live traffic have gone lately, and records still arrive.
+    pub(super) fn has_lost_service(&self, now: Duration) -> bool {
+        self.follows_traffic
+            && now <= self.last_active + RETENTION
+            && self.last_arrival > self.last_active + SAMPLE_INTERVAL
+            && now <= self.last_arrival + GROWING
+    }
+
     pub(super) fn commits_often(&self) -> bool {
         self.quick_commits >= 2
     }
@@ -299,6 +316,7 @@ impl Evidence {
         let is_reading = self.is_reading(facts, now);
         if is_reading != self.reading_since.is_some() {
             self.reading_since = is_reading.then_some(now);
+            self.caught_up = None;
             // A consumer that exceeds max.poll.interval.ms leaves and returns, and its trend continues.
             if !is_within(self.last_progress, self.members.loop_period(), now) {
                 self.samples.clear();
@@ -396,9 +414,16 @@ impl Evidence {
         let ends = sample.consumed + sample.lag;
         self.arrivals = (ends, u64::try_from(ends - self.arrivals.0).unwrap_or(0));
         let is_same = std::mem::replace(&mut self.sampled_partitions, partitions) == partitions;
+        if is_same && self.arrivals.1 > 0 {
+            self.last_arrival = now;
+        }
+        if is_same && self.reading_since.is_some() && sample.lag <= self.arrivals_in(LIVE).into() {
+            self.caught_up.get_or_insert(now);
+        }
         if !is_same || before > Some(sample.consumed) {
             self.samples.clear();
         } else if before.is_some_and(|before| before < sample.consumed) {
+            self.follows_traffic |= self.caught_up.is_some_and(|at| at + LIVE <= now);
             let is_quick = is_within(self.last_progress.replace(now), PATIENCE / 2, now);
             self.quick_commits = self.quick_commits.saturating_add(is_quick.into());
             self.last_commit = self

@@ -35,6 +35,8 @@ pub(super) struct Facts<'a> {
     pub(super) replays: Option<&'a str>,
     /// When the broker started. Consumers need a while to reconnect.
     pub(super) started: Duration,
+    /// The last join in a group of another instance of the same application.
+    pub(super) sibling_join: Option<Duration>,
     pub(super) is_rebalancing: bool,
     /// As in all listings. It includes partitions that are not in `partitions`.
     pub(super) lag: u64,
@@ -45,8 +47,8 @@ pub(super) struct Facts<'a> {
     /// Whether topics of the group are hidden. Figures that cover the whole group are then omitted.
     pub(super) is_filtered: bool,
     pub(super) is_throttled: bool,
-    /// A missing permission of the group's consumers: what they lack, and how to grant it.
-    pub(super) refusal: Option<(String, String)>,
+    /// A missing permission of the group's consumers: what they lack, how to grant it, and the topic.
+    pub(super) refusal: Option<(String, String, Option<String>)>,
     /// The oldest transaction that the group has read up to.
     pub(super) transaction: Option<Transaction>,
     /// Since the last sample.
@@ -54,6 +56,7 @@ pub(super) struct Facts<'a> {
 }
 
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct Partition<'a> {
     pub(super) key: PartitionKey,
     pub(super) topic: &'a str,
@@ -68,6 +71,7 @@ pub(super) struct Partition<'a> {
     /// The producer of that transaction, unless the group reads uncommitted records.
     pub(super) held_by: Option<i64>,
     pub(super) is_offline: bool,
+    pub(super) is_compacted: bool,
     /// False in a topic whose last CONSUME has ended.
     pub(super) is_subscribed: bool,
     /// False in a topic in which the group has neither an assignment nor an offset.
@@ -123,6 +127,12 @@ pub(super) struct Transaction {
 }
 
 impl Facts<'_> {
+    /// The workers of a queue own no partitions.
+    pub(super) fn owner(&self, partition: &Partition<'_>) -> Option<&Member<'_>> {
+        let index = partition.owner.filter(|_| partition.jobs.is_none())?;
+        self.roster.get(index)
+    }
+
     /// Whether the group has partitions to read, and a committed offset in none of them.
     pub(super) fn lacks_offsets(&self) -> bool {
         !self.is_filtered

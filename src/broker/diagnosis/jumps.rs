@@ -14,7 +14,7 @@ pub(super) struct JumpReport<'a> {
     pub(super) at: Duration,
     pub(super) partition: &'a Partition<'a>,
     pub(super) text: String,
-    /// The arguments of `mini-broker`. They reset no partition without a jump.
+    /// It resets no partition without a jump.
     pub(super) command: String,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn latest_jump<'a>(facts: &'a Facts<'a>, now: Duration) -> Option<Jum
             span(now.saturating_sub(latest.at))
         ),
         command: shell_command(
-            &format!("groups reset --topic={target} --to-earliest"),
+            &format!("mini-broker groups reset --topic={target} --to-earliest"),
             facts.group,
         ),
     })

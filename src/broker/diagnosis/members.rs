@@ -130,7 +130,7 @@ pub(super) struct Members {
     turnovers: u64,
     /// The length of the current run of turnovers, and the time of the last.
     pub(super) churn: (u32, Duration),
-    /// The time from the last orderly departure to the next join.
+    /// For how long the group was last empty after an orderly departure.
     pub(super) last_pause: Duration,
 }
 
@@ -187,13 +187,10 @@ impl Members {
         now: Duration,
     ) {
         let Some(reason) = event.left_because else {
+            let was_empty = self.contacts.values().all(|it| it.joined.is_none());
             self.contact(&event.member).joined = Some((now, self.turnovers));
-            let last_join = self.last_join.replace(now);
-            if let Some(last) = self
-                .departures
-                .back()
-                .filter(|last| Some(last.at) >= last_join)
-            {
+            self.last_join = Some(now);
+            if was_empty && let Some(last) = self.departures.back() {
                 let pause = (last.exit() == Exit::Closed).then(|| now.saturating_sub(last.at));
                 self.last_pause = pause.unwrap_or_default();
             }

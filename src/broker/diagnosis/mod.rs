@@ -57,6 +57,8 @@ pub(super) use lookups::client_key;
 const GROUPS_MAX: usize = 10_000;
 /// The part of them that refused clients may add.
 const REFUSED_GROUPS_MAX: usize = 1000;
+/// Groups that are searched for another instance of an application.
+const SIBLINGS_MAX: usize = 64;
 /// Entries in each map of clients.
 const CLIENT_ENTRIES_MAX: usize = 4096;
 /// How long evidence outlives the last consumer or refusal.
@@ -116,7 +118,26 @@ fn is_within(at: Option<Duration>, span: Duration, now: Duration) -> bool {
     at.is_some_and(|at| now.saturating_sub(at) <= span)
 }
 
+/// The name of a group without its generated end, such as a number or a UUID, if it has one.
+fn stem(name: &[u8]) -> Option<&[u8]> {
+    let generated = name.rsplit(u8::is_ascii_punctuation).take_while(|part| {
+        let is_hex = part.len() >= 4 && part.iter().all(u8::is_ascii_hexdigit);
+        is_hex || part.iter().all(u8::is_ascii_digit)
+    });
+    let length: usize = generated.map(|part| part.len() + 1).sum();
+    let (stem, end) = name.split_at(name.len().saturating_sub(length));
+    end.iter().any(u8::is_ascii_digit).then_some(stem)
+}
+
 impl Observations {
+    fn sibling_join(&self, group: &[u8]) -> Option<Duration> {
+        let own = (stem(group), &self.groups.get(group)?.positions.topics);
+        let near = self.groups.range(Rc::<[u8]>::from(own.0?)..);
+        let others = near.take(SIBLINGS_MAX).filter(|it| **it.0 != *group);
+        let siblings = others.filter(|(name, it)| (stem(name), &it.positions.topics) == own);
+        siblings.filter_map(|(_, it)| it.members.last_join).max()
+    }
+
     /// Notes the connection of a member, and the reason that it gives for leaving.
     pub(super) fn note_member(
         &mut self,

@@ -61,22 +61,21 @@ impl<F: Fs> Broker<F> {
             .iter()
             .chain(unjoined.map(|lookup| &lookup.client));
         if facts.refusal.is_none()
-            && let Some((lack, _)) = self.explain_lack(self.hidden_topics(clients, now), sees)
+            && let Some((lack, ..)) = self.explain_lack(self.hidden_topics(clients, now), sees)
         {
             let words = format!("{lack} That matters only if the group subscribes to it.");
             diagnosis.evidence.push(words);
         }
         if with_report {
+            facts.sibling_join = observations.sibling_join(group);
             rank(&mut diagnosis, &facts, evidence, now.mono);
-        }
-        diagnosis.report = with_report.then(|| self.report(&facts, evidence, viewer, now.mono));
-        if let Some(report) = &mut diagnosis.report
-            && let Some(JumpReport { text, command, .. }) = latest_jump(&facts, now.mono)
-            && !diagnosis.evidence.contains(&text)
-        {
-            report
-                .notes
-                .push(format!("{text} {GO_BACK} mini-broker {command}"));
+            let mut report = self.report(&facts, evidence, viewer, now.mono);
+            if let Some(JumpReport { text, command, .. }) = latest_jump(&facts, now.mono)
+                && !diagnosis.evidence.contains(&text)
+            {
+                report.notes.push(format!("{text} {GO_BACK} {command}"));
+            }
+            diagnosis.report = Some(report);
         }
         diagnosis
     }
@@ -295,6 +294,7 @@ impl<F: Fs> Broker<F> {
             held,
             held_by: is_held.then(oldest).flatten().map(|open| open.producer.id),
             is_offline: log.is_offline(),
+            is_compacted: log.config().cleanup.compacts(),
             is_subscribed,
             is_in_lag,
             owner: None,
@@ -352,7 +352,7 @@ impl<F: Fs> Broker<F> {
         evidence: &Evidence,
         sees: Sees<'_>,
         clocks: Now,
-    ) -> Option<(String, String)> {
+    ) -> Option<(String, String, Option<String>)> {
         let now = clocks.mono;
         let is_reading = evidence.is_reading(facts, now);
         // An outsider's attempt says nothing about a group that works.
@@ -399,7 +399,7 @@ impl<F: Fs> Broker<F> {
         &self,
         mut needs: impl Iterator<Item = Need<'n>>,
         sees: Sees<'_>,
-    ) -> Option<(String, String)> {
+    ) -> Option<(String, String, Option<String>)> {
         let policy = Some(&self.security.policy).filter(|policy| policy.is_protected())?;
         let (client, operation, resource, source) =
             needs.find(|(client, operation, resource, _)| {
@@ -424,6 +424,10 @@ impl<F: Fs> Broker<F> {
             "a topic that you may not describe".to_owned()
         };
         let lack = format!("{who} at {host} needs {operation_name} on {what}.{source}");
-        Some((lack, advice))
+        let topic = match resource {
+            Resource::Topic(name) => Some(as_word(name)),
+            _ => None,
+        };
+        Some((lack, advice, topic))
     }
 }

@@ -136,7 +136,6 @@ fn partition_row(
     now: Duration,
 ) -> PartitionRow {
     let (began, fetch) = (partition.position.began, partition.fetch);
-    let owner = partition.owner.and_then(|index| facts.roster.get(index));
     PartitionRow {
         topic: partition.topic.to_owned(),
         partition: partition.number,
@@ -155,9 +154,7 @@ fn partition_row(
             .is_in_lag
             .then(|| distance(partition.next, partition.end)),
         stalled_ms: Some(evidence.stall(partition, now).as_millis()).filter(|ms| *ms > 0),
-        owner: owner
-            .filter(|_| partition.jobs.is_none())
-            .map(|member| escaped(member.id.as_bytes())),
+        owner: facts.owner(partition).map(|it| escaped(it.id.as_bytes())),
     }
 }
 
@@ -264,7 +261,7 @@ impl<F: Fs> Broker<F> {
         let rows = shown.into_iter().map(|&(name, partitions)| {
             let keys = self.store.partition_keys(name);
             let logs = keys.iter().filter_map(|key| self.store.log(*key));
-            let is_compacted = logs.clone().any(|log| log.config().cleanup.compacts());
+            let is_compacted = partitions.iter().any(|it| it.is_compacted);
             let deleted: u64 = logs
                 .clone()
                 .map(|log| distance(0, log.log_start_offset()))

@@ -1,7 +1,7 @@
 //! Chooses the groups and topics of a short answer, so that its cost is bounded.
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::broker::registry::{Topic, is_internal};
 use crate::broker::usage::Client;
 use crate::fs::Fs;
-use crate::ordered::SharedSort;
+use crate::ordered::{CollectTree, SharedSort};
 use crate::work;
 
 /// A topic without a connected client counts as active for so long after its last use.
@@ -37,12 +37,8 @@ impl<F: Fs> Broker<F> {
         let all = std::iter::successors(viewer.next_group(None), |last| {
             viewer.next_group(Some(&**last))
         });
-        let mut seen = HashSet::new();
-        active
-            .chain(all)
-            .filter(|name| seen.insert(Rc::clone(name)))
-            .take(count)
-            .collect()
+        let others = all.filter(|name| !self.observations.groups.contains_key(name));
+        active.chain(others).take(count).collect()
     }
 
     /// The visible active topics, the most recently used first, and the number of idle ones.
@@ -72,18 +68,10 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The topics of a group, including those that its last members left without a commit.
-    pub(in crate::broker) fn topics_read_by(&self, group: &[u8]) -> Vec<Vec<u8>> {
-        let evidence = self.observations.groups.get(group);
-        let former = evidence
-            .into_iter()
-            .flat_map(|it| it.positions.topics.keys())
-            .map(|name| &**name);
-        let mut seen = HashSet::new();
-        let names = self
-            .topics_of_group(group)
-            .chain(former)
-            .filter(|name| seen.insert(*name));
-        names.map(|name| name.as_bytes().to_owned()).collect()
+    pub(in crate::broker) fn topics_read_by(&self, group: &[u8]) -> BTreeSet<&str> {
+        let evidence = self.observations.groups.get(group).into_iter();
+        let former = evidence.flat_map(|it| it.positions.topics.keys().map(|name| &**name));
+        self.topics_of_group(group).chain(former).collect_tree()
     }
 
     /// Reports damage in the wanted topics, whether or not they are active.
@@ -121,6 +109,9 @@ fn last_use(topic: &Topic, now: Duration) -> Option<Duration> {
     let usage = &topic.usage;
     let clients = [usage.writers.list(), usage.readers.list()].concat();
     let last = clients.iter().map(|client| client.seen.get()).max();
-    let last = last.max(usage.recreated);
-    last.filter(|_| is_within(last, ACTIVE, now) || clients.iter().any(Client::is_connected))
+    let is_connected = clients.iter().any(Client::is_connected);
+    // A consumer that gets nothing must not drop out as the least recent.
+    let waiting = (is_connected && usage.writers.list().is_empty()).then_some(now);
+    let last = last.max(usage.recreated).max(waiting);
+    last.filter(|_| is_within(last, ACTIVE, now) || is_connected)
 }

@@ -52,6 +52,7 @@ impl Group {
             held: 0,
             held_by: None,
             is_offline: false,
+            is_compacted: false,
             is_subscribed: true,
             is_in_lag: true,
             owner: None,
@@ -404,13 +405,11 @@ fn a_slow_consumer_falls_behind_with_both_rates() {
 }
 
 #[test]
-fn deleting_a_group_is_offered_only_after_a_long_absence() {
+fn deleting_a_group_is_not_offered_because_its_service_may_be_down() {
     let mut group = Group::classic().warmed_up();
     (group.facts.members, group.is_fetching) = (0, false);
-    let all = group.run(700, |group| group.produce(1));
-    assert!(all[..590].iter().all(|found| found.command.is_none()));
-    assert!(all[699].command.as_ref().unwrap().contains("groups delete"));
-    assert!(all[699].advice.as_ref().unwrap().contains("offsets"));
+    let all = group.run(2000, |group| group.produce(1));
+    assert!(all.iter().all(|found| found.command.is_none()));
 }
 
 #[test]
@@ -592,7 +591,10 @@ fn only_a_long_transaction_blocks() {
     let expected = "t/0: 500 records wait from offset 0 on; transaction \"export-7\" of 10.0.0.5 has been open for 2 min, and times out in 12 min.";
     assert_eq!(found.evidence[0], expected);
     assert!(found.advice.unwrap().contains("discard all its records"));
-    assert_eq!(found.command.unwrap(), "transactions abort export-7");
+    assert_eq!(
+        found.command.unwrap(),
+        "mini-broker transactions abort export-7"
+    );
 }
 
 #[test]

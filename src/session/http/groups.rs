@@ -55,9 +55,9 @@ fn write_group<F: Fs>(
         .text("type", summary.kind.name());
     if let Ok(diagnosis) = caller.diagnose(group, lags) {
         row.number("held", diagnosis.held)
-            .text("cause", diagnosis.cause.words().0)
+            .text("cause", diagnosis.words().0)
             .flag("problem", diagnosis.is_problem)
-            .text("description", diagnosis.cause.words().1);
+            .text("description", diagnosis.words().1);
     }
 }
 

@@ -1,7 +1,5 @@
 //! Causes that lie in who is a member, and in what the members were assigned.
 
-use std::time::Duration;
-
 use super::{AFTERMATH, Case, Cause, Diagnosis, LATE, problem, remark, waiting};
 use crate::api::{GroupKind, as_word, counted};
 use crate::broker::diagnosis::answer::refused_client;
@@ -9,9 +7,6 @@ use crate::broker::diagnosis::evidence::{Activity, RECENT, SAMPLE_INTERVAL};
 use crate::broker::diagnosis::facts::{Member, Partition, Presence, distance};
 use crate::broker::diagnosis::members::{Departure, Exit, member_name};
 use crate::broker::diagnosis::{is_within, span};
-
-/// A consumer that has been away for less than this may only be restarting.
-const ABANDONED: Duration = Duration::from_mins(10);
 
 /// Generations of members that make a loop.
 const LOOP_MIN: u32 = 3;
@@ -69,10 +64,9 @@ impl Case<'_> {
         let topic = missing.filter(|_| self.facts.partitions.is_empty())?;
         let evidence = format!("Topic {} does not exist.", as_word(topic.as_bytes()));
         let advice = "Correct the name in the consumer. If it is right, wait for its producer, or create the topic:";
-        Some(
-            remark(Cause::UnknownTopic, evidence, advice)
-                .with_command("topics create", topic.as_bytes()),
-        )
+        let mut diagnosis = remark(Cause::UnknownTopic, evidence, advice);
+        diagnosis.source = Some((*topic).to_owned());
+        Some(diagnosis.with_command("topics create", topic.as_bytes()))
     }
 
     pub(super) fn rebalance_loop(&self) -> Option<Diagnosis> {
@@ -269,11 +263,6 @@ impl Case<'_> {
         }
         if self.is_reading {
             diagnosis.advice = Some("Start a consumer of that topic.".to_owned());
-        } else if absence > grace.max(ABANDONED) {
-            diagnosis.advice = Some(format!(
-                "{advice} To discard the group with its committed offsets:"
-            ));
-            diagnosis = diagnosis.with_command("groups delete", facts.group);
         }
         diagnosis
             .evidence

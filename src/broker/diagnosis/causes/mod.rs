@@ -51,47 +51,6 @@ pub(crate) enum Cause {
     StartedAtEnd,
 }
 
-impl Cause {
-    /// Its name, and the rest of a sentence that begins with the group.
-    pub(crate) fn words(self) -> (&'static str, &'static str) {
-        match self {
-            Self::UpToDate => ("up_to_date", "is up to date"),
-            Self::CatchingUp => ("catching_up", "is catching up"),
-            Self::FallingBehind => ("falling_behind", "is falling behind"),
-            Self::NoMembers => ("no_members", "has no consumer for the records that wait"),
-            Self::NotFetching => ("not_fetching", "has stopped fetching"),
-            Self::NotCommitting => ("not_committing", "gets records, but has not committed them"),
-            Self::RebalanceLoop => ("rebalance_loop", "keeps rebalancing"),
-            Self::OpenTransaction => ("open_transaction", "is blocked by an open transaction"),
-            Self::NotAuthorized => ("not_authorized", "lacks a permission"),
-            Self::Throttled => ("throttled", "is slowed down by a quota"),
-            Self::PartitionOffline => ("partition_offline", "cannot read an offline partition"),
-            Self::RecordsDeleted => ("records_deleted", "has missed records that were deleted"),
-            Self::JobsFailing => ("jobs_failing", "has had failing jobs in the last minute"),
-            Self::MemberRefused => ("member_refused", "has refused a consumer"),
-            Self::MemberTimedOut => (
-                "member_timed_out",
-                "has lost a member that was still running",
-            ),
-            Self::WaitingForMember => ("waiting_for_member", "is waiting for a member"),
-            Self::UnknownTopic => ("unknown_topic", "asks for a topic that does not exist"),
-            Self::Unassigned => ("unassigned", "has partitions that no member reads"),
-            Self::LeftWithoutCommit => (
-                "left_without_commit",
-                "had a consumer that left without a commit",
-            ),
-            Self::OffsetOutOfRange => (
-                "offset_out_of_range",
-                "has an offset beyond the end of a partition",
-            ),
-            Self::StartedAtEnd => (
-                "started_at_end",
-                "started at the end, and skipped the older records",
-            ),
-        }
-    }
-}
-
 /// Why a group is where it is. Names in its sentences are escaped for a terminal.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnosis {
@@ -101,7 +60,7 @@ pub(crate) struct Diagnosis {
     /// Whether it leaves out topics that the user may not describe.
     pub(crate) is_partial: bool,
     pub(crate) evidence: Vec<String>,
-    /// The next step, and the arguments of `mini-broker` for it.
+    /// The next step, and the command for it.
     pub(crate) advice: Option<String>,
     pub(crate) command: Option<String>,
     /// The partition that shows the cause best, with the group's position.
@@ -122,8 +81,9 @@ pub(crate) struct Diagnosis {
     pub(crate) rank: Option<Rank>,
     /// Narrows the cause down in the short answer, after a colon.
     pub(crate) detail: Option<String>,
-    /// The topic whose hot key `detail` names.
-    pub(crate) hot_topic: Option<String>,
+    /// See [`Concern::source`] and [`Concern::record`].
+    pub(super) source: Option<String>,
+    record: Option<(u32, i64)>,
     /// The notes that belong in the short answer.
     pub(crate) surprises: Vec<Concern>,
 }
@@ -207,6 +167,46 @@ fn problem(cause: Cause, evidence: String, advice: &str) -> Diagnosis {
 }
 
 impl Diagnosis {
+    /// The name of its cause, and the rest of a sentence that begins with the group.
+    pub(crate) fn words(&self) -> (&'static str, &'static str) {
+        match self.cause {
+            Cause::UpToDate => ("up_to_date", "is up to date"),
+            Cause::CatchingUp if self.time_to_go.is_none() => ("catching_up", "is behind"),
+            Cause::CatchingUp => ("catching_up", "is catching up"),
+            Cause::FallingBehind => ("falling_behind", "is falling behind"),
+            Cause::NoMembers => ("no_members", "has no consumer for the records that wait"),
+            Cause::NotFetching => ("not_fetching", "has stopped fetching"),
+            Cause::NotCommitting => ("not_committing", "gets records, but has not committed them"),
+            Cause::RebalanceLoop => ("rebalance_loop", "keeps rebalancing"),
+            Cause::OpenTransaction => ("open_transaction", "is blocked by an open transaction"),
+            Cause::NotAuthorized => ("not_authorized", "lacks a permission"),
+            Cause::Throttled => ("throttled", "is slowed down by a quota"),
+            Cause::PartitionOffline => ("partition_offline", "cannot read an offline partition"),
+            Cause::RecordsDeleted => ("records_deleted", "has missed records that were deleted"),
+            Cause::JobsFailing => ("jobs_failing", "has had failing jobs in the last minute"),
+            Cause::MemberRefused => ("member_refused", "has refused a consumer"),
+            Cause::MemberTimedOut => (
+                "member_timed_out",
+                "has lost a member that was still running",
+            ),
+            Cause::WaitingForMember => ("waiting_for_member", "is waiting for a member"),
+            Cause::UnknownTopic => ("unknown_topic", "asks for a topic that does not exist"),
+            Cause::Unassigned => ("unassigned", "has partitions that no member reads"),
+            Cause::LeftWithoutCommit => (
+                "left_without_commit",
+                "had a consumer that left without a commit",
+            ),
+            Cause::OffsetOutOfRange => (
+                "offset_out_of_range",
+                "has an offset beyond the end of a partition",
+            ),
+            Cause::StartedAtEnd => (
+                "started_at_end",
+                "started at the end, and skipped the older records",
+            ),
+        }
+    }
+
     /// Whether it also explains why a group does not exist.
     pub(in crate::broker) fn explains_absence(&self) -> bool {
         self.is_problem || self.cause == Cause::UnknownTopic
@@ -214,11 +214,12 @@ impl Diagnosis {
 
     fn at(mut self, partition: &Partition<'_>, offset: i64) -> Self {
         self.place = Some(partition.place(offset));
+        self.source = Some(partition.topic.to_owned());
         self
     }
 
     fn with_command(mut self, command: &str, name: &[u8]) -> Self {
-        self.command = Some(shell_command(command, name));
+        self.command = Some(format!("mini-broker {}", shell_command(command, name)));
         self
     }
 }
@@ -301,8 +302,10 @@ impl<'a> Case<'a> {
     }
 
     fn not_authorized(&self) -> Option<Diagnosis> {
-        let (evidence, advice) = self.facts.refusal.as_ref()?;
-        Some(problem(Cause::NotAuthorized, evidence.clone(), advice))
+        let (evidence, advice, topic) = self.facts.refusal.clone()?;
+        let mut diagnosis = problem(Cause::NotAuthorized, evidence, &advice);
+        diagnosis.source = topic;
+        Some(diagnosis)
     }
 
     fn commit_refused(&self) -> Option<Diagnosis> {

@@ -7,7 +7,7 @@ use crate::api::share::ShareProgress;
 use crate::api::{GroupKind, counted};
 use crate::broker::diagnosis::backlog::BusyMembers;
 use crate::broker::diagnosis::evidence::PATIENCE;
-use crate::broker::diagnosis::facts::{Member, Partition, Presence, distance};
+use crate::broker::diagnosis::facts::{Partition, Presence, distance};
 use crate::broker::diagnosis::members::member_name;
 use crate::broker::diagnosis::{is_within, span};
 
@@ -59,6 +59,12 @@ impl<'a> Case<'a> {
         })
     }
 
+    /// When the group last advanced in a backlog that it has not finished.
+    pub(super) fn backlog_advance(&self, partition: &Partition<'_>) -> Option<Duration> {
+        let advance = self.evidence.advance(partition, self.now)?;
+        (advance.backlog_end > Some(partition.next)).then_some(advance.at)
+    }
+
     /// The partition at which the application most likely stopped. One without a commit may only be waiting its turn.
     fn suspect(
         &self,
@@ -68,12 +74,8 @@ impl<'a> Case<'a> {
             .filter(|it| self.evidence.unread(it) > 0)
             .max_by_key(|it| {
                 let began = it.position.began.map_or(it.earliest, |start| start.offset);
-                let in_backlog = self
-                    .evidence
-                    .advance(it, self.now)
-                    .filter(|advance| advance.backlog_end > Some(it.next));
                 (
-                    in_backlog.map(|advance| advance.at),
+                    self.backlog_advance(it),
                     it.committed > Some(began),
                     self.evidence.stall(it, self.now),
                 )
@@ -111,6 +113,7 @@ impl<'a> Case<'a> {
                 advice.push_str(SKIP_ADVICE);
             }
             advice.push_str(" To see the first uncommitted record:");
+            diagnosis.record = Some((partition.number, offset));
             let command = format!("consume --from {offset} --count 1");
             diagnosis = diagnosis.with_command(&command, partition.to_string().as_bytes());
         }
@@ -140,16 +143,9 @@ impl<'a> Case<'a> {
         stall.min(self.evidence.reading_for(self.now))
     }
 
-    /// The workers of a queue own no partitions.
-    fn owner(&self, partition: &Partition<'_>) -> Option<&'a Member<'a>> {
-        self.facts
-            .roster
-            .get(partition.owner.filter(|_| partition.jobs.is_none())?)
-    }
-
     /// Whether the partition's own consumer has committed lately, in any partition.
     fn is_committing(&self, partition: &Partition<'_>) -> bool {
-        let last = match self.owner(partition) {
+        let last = match self.facts.owner(partition) {
             Some(member) if self.facts.kind != GroupKind::Line => {
                 self.evidence.members.last_commit(&member.id)
             }
@@ -213,7 +209,7 @@ impl<'a> Case<'a> {
         diagnosis.is_problem = stalled
             .clone()
             .any(|it| self.is_overdue(it) && !recently_busy.explains(it, self.stall(it)));
-        if let Some(member) = self.owner(partition) {
+        if let Some(member) = self.facts.owner(partition) {
             let words = format!(
                 "{} makes no progress in {partition}",
                 member_name(&member.id, &member.host)

@@ -34,10 +34,7 @@ pub(in crate::broker::diagnosis) fn rank(
         case.earlier_jump()
             .filter(|_| diagnosis.cause != Cause::RecordsDeleted),
         case.lost_member(),
-        case.commits_one_short().or_else(|| {
-            case.gave_up()
-                .filter(|_| diagnosis.cause != Cause::RebalanceLoop)
-        }),
+        case.commits_one_short().or_else(|| case.gave_up()),
         case.starts_elsewhere()
             .or_else(|| case.starts_over())
             .or_else(|| case.redelivery()),
@@ -64,16 +61,17 @@ impl Diagnosis {
     }
 
     fn into_concern(self, rank: Rank, group: &[u8]) -> Concern {
-        let (cause, words) = self.cause.words();
+        let (cause, words) = self.words();
         let detail = self.detail.map(|it| format!(": {it}")).unwrap_or_default();
         let text = format!("Group {} {words}{detail}", as_word(group));
         Concern {
             group: Some(group.into()),
             topic: self.place.map(|place| place.0),
             evidence: self.evidence.first().map(|it| first_sentence(it)),
-            hot_topic: self.hot_topic,
+            record: self.record,
+            source: self.transaction.or(self.source),
             advice: self.advice,
-            command: self.command.map(|words| format!("mini-broker {words}")),
+            command: self.command,
             ..Concern::new(rank, cause, &text)
         }
     }
@@ -83,11 +81,15 @@ impl<'a> Case<'a> {
     fn rank(&self, diagnosis: &Diagnosis) -> Option<Rank> {
         let stall = self.longest_active_stall();
         let has_failed = !matches!(self.evidence.members.last_exit(), None | Some(Exit::Closed));
+        let last_join = self.evidence.members.last_join;
+        let is_replaced = self.facts.sibling_join > last_join.map(|at| at + LATE);
         match diagnosis.cause {
-            // Its consumer may run on a schedule, or have been retired.
-            Cause::NoMembers if !has_failed => Some(Rank::notice_if(
-                diagnosis.is_problem && !self.has_just_finished(),
-            )),
+            Cause::NoMembers | Cause::FallingBehind if self.gave_up().is_some() => None,
+            // Its consumer may run on a schedule, have been retired, or have a new group.id.
+            Cause::NoMembers if !has_failed || is_replaced => {
+                let has_exited = self.evidence.has_lost_service(self.now) && !is_replaced;
+                Some(Rank::notice_if(has_exited).note_unless(diagnosis.is_problem))
+            }
             _ if diagnosis.is_problem => Some(Rank::Problem),
             Cause::UpToDate | Cause::StartedAtEnd => None,
             Cause::CatchingUp => {
@@ -101,15 +103,18 @@ impl<'a> Case<'a> {
                 let mut fetches = self.partitions().filter_map(|it| it.fetch).peekable();
                 let stopped_at_once =
                     fetches.peek().is_some() && fetches.all(|it| it.offset == it.first_offset);
-                Some(Rank::notice_if(has_failed || stopped_at_once))
+                Some(Rank::notice_if(stopped_at_once).note_unless(has_failed || stopped_at_once))
             }
-            Cause::WaitingForMember => Some(Rank::notice_if(stall >= SAMPLE_INTERVAL)),
+            Cause::WaitingForMember => Some(Rank::Pattern.note_unless(stall >= SAMPLE_INTERVAL)),
             // Its first batches may just be long.
             Cause::NotFetching if stall < PATIENCE && !self.evidence.commits_often() => None,
-            Cause::NotFetching => Some(Rank::notice_if(
-                self.evidence.commits_often() || stall >= FIRST_PATIENCE,
-            )),
-            Cause::NotCommitting => Some(Rank::notice_if(self.unread > 0)),
+            Cause::NotFetching => Some(
+                Rank::Notice.note_unless(self.evidence.commits_often() || stall >= FIRST_PATIENCE),
+            ),
+            Cause::NotCommitting => {
+                let is_stuck = stall >= FIRST_PATIENCE && !self.reads_without_commits();
+                Some(Rank::notice_if(is_stuck).note_unless(self.unread > 0))
+            }
             Cause::Unassigned => self.is_settled().then_some(Rank::Notice),
             Cause::UnknownTopic => Some(Rank::Problem),
             _ => Some(Rank::Notice),
@@ -136,13 +141,6 @@ impl<'a> Case<'a> {
 
     fn is_fresh(&self, at: Duration) -> bool {
         is_within(Some(at), FRESH, self.now)
-    }
-
-    /// Whether the last member left lately, and no record had been waiting for it.
-    fn has_just_finished(&self) -> bool {
-        self.evidence.members.departures.back().is_some_and(|last| {
-            self.is_fresh(last.at) && last.at + self.longest_stall() <= self.now + SAMPLE_INTERVAL
-        })
     }
 
     fn is_settled(&self) -> bool {
@@ -179,8 +177,9 @@ impl<'a> Case<'a> {
             let is_timeout =
                 departure.exit() != Exit::Died && members.last_join >= Some(departure.at);
             let (evidence, advice) = (departure.sentence(self.now), exit_advice(departure));
+            let rank = Rank::notice_if(is_timeout);
             (has_left_records || is_timeout)
-                .then(|| self.concern(Rank::Notice, "member_lost", &words, &evidence, &advice))
+                .then(|| self.concern(rank, "member_lost", &words, &evidence, &advice))
         })
     }
 
@@ -215,10 +214,10 @@ impl<'a> Case<'a> {
         };
         let words = "commits one offset too few, so each restart repeats a record per partition";
         let advice = "Commit the offset of the processed record plus one.";
-        Some(self.concern(Rank::Notice, "commits_one_short", words, &evidence, advice))
+        Some(self.concern(Rank::Pattern, "commits_one_short", words, &evidence, advice))
     }
 
-    /// A consumer got as far as one record, asked for it again, and left. Nothing has moved since.
+    /// A consumer got as far as one record, asked for it again, and left. That record still waits.
     fn gave_up(&self) -> Option<Concern> {
         let last = self
             .last_departure()
@@ -227,13 +226,14 @@ impl<'a> Case<'a> {
             last.at + self.evidence.stall(it, self.now) >= self.now + SAMPLE_INTERVAL
         };
         let was_retried = |it: &Partition<'_>| {
-            it.position
-                .began
-                .is_some_and(|start| Some(start.offset) < it.committed)
-                && it.fetch.map(|fetch| fetch.offset) == it.committed
+            let began = it.position.began;
+            let has_advanced = began.is_some_and(|start| Some(start.offset) < it.committed);
+            was_stuck(it) && has_advanced && it.fetch.map(|fetch| fetch.offset) == it.committed
         };
+        // A partition may only have waited for the backlog of another.
+        let was_busy = |it: &Partition<'_>| !was_stuck(it) && self.backlog_advance(it).is_some();
         let waiting = self.partitions().filter(|it| self.evidence.unread(it) > 0);
-        if !waiting.clone().any(was_retried) || !waiting.clone().all(was_stuck) {
+        if !waiting.clone().any(was_retried) || waiting.clone().any(was_busy) {
             return None;
         }
         let records = self.candidates(&waiting.clone().collect::<Vec<_>>());
@@ -262,7 +262,7 @@ impl<'a> Case<'a> {
             "skips records"
         };
         Some(self.concern(
-            Rank::Notice,
+            Rank::notice_if(!partition.is_compacted && start.offset.abs_diff(start.committed?) > 1),
             "ignores_commits",
             &format!("{effect}, because a consumer does not start at the committed offset"),
             &notes::jump(partition, self.now)?,
@@ -275,7 +275,7 @@ impl<'a> Case<'a> {
         let evidence = starts.find_map(|(it, _)| notes::repeated_start(it))?;
         self.facts.lacks_offsets().then(|| {
             self.concern(
-            Rank::Notice,
+            Rank::notice_if(self.partitions().any(|it| !it.is_compacted)),
             "starts_over",
             "has never committed an offset, so each new consumer gets the same records again",
             &evidence,
@@ -308,7 +308,11 @@ impl<'a> Case<'a> {
         if !(self.is_fresh(began.at) || gets_nothing && self.is_reading) {
             return None;
         }
-        let rank = Rank::notice_if(gets_nothing || has_gap);
+        // Instances with a group each want only new records.
+        let is_waiting = self.is_reading && self.facts.sibling_join.is_none();
+        let is_due = (PATIENCE..=FRESH).contains(&self.now.saturating_sub(began.at));
+        let rank = Rank::notice_if(has_gap || is_waiting && is_due);
+        let rank = rank.note_unless(gets_nothing || has_gap);
         let diagnosis = self.skipped_at_start()?;
         Some(diagnosis.into_concern(rank, self.facts.group))
     }
@@ -316,7 +320,7 @@ impl<'a> Case<'a> {
     fn mixed_subscriptions(&self) -> Option<Concern> {
         let evidence = notes::subscriptions(self.facts)?;
         Some(self.concern(
-            Rank::notice_if(self.is_settled()),
+            Rank::Pattern.note_unless(self.is_settled()),
             "shared_group_id",
             "may be shared by different applications, which then rebalance each other",
             &evidence,
@@ -365,7 +369,7 @@ impl<'a> Case<'a> {
             counted(facts.partitions.len(), "partition")
         );
         Some(self.concern(
-            Rank::notice_if(self.is_settled()),
+            Rank::notice_if(idle == facts.members).note_unless(self.is_settled()),
             "idle_members",
             &words,
             &evidence,
@@ -380,7 +384,7 @@ impl<'a> Case<'a> {
             .filter(|_| self.is_reading)?;
         let words = "has asked the broker to collect records before it delivers them";
         let advice = "Lower fetch.min.bytes or fetch.max.wait.ms.";
-        Some(self.concern(Rank::Notice, "delayed_fetches", words, &evidence, advice))
+        Some(self.concern(Rank::Pattern, "delayed_fetches", words, &evidence, advice))
     }
 
     fn rewound(&self) -> Option<Concern> {
@@ -391,7 +395,7 @@ impl<'a> Case<'a> {
         let was_running =
             self.evidence.reading_for(self.now) > self.now.saturating_sub(at) + SAMPLE_INTERVAL;
         Some(self.concern(
-            Rank::notice_if(was_running),
+            Rank::Notice.note_unless(was_running),
             "commit_moved_back",
             "has moved its committed offset back, which repeats records",
             &notes::rewind(partition, self.now)?,

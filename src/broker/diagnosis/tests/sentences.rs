@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::{Cause, Diagnosis, Group, fetch};
 use crate::api::{ConnectionId, GroupKind};
-use crate::broker::Refusal;
 use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
 use crate::broker::diagnosis::facts::{Member, Presence};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::groups::events::LeaveReason;
 use crate::broker::groups::view::MemberSession;
+use crate::broker::{Refusal, RefusalKind};
 
 /// A consumer joins and leaves every ten seconds, and commits nothing.
 fn restart_repeatedly(group: &mut Group) -> Diagnosis {
@@ -205,9 +205,9 @@ fn a_hot_key_is_reported_once_for_a_group_and_its_topic() {
         (Rank::Problem, Rank::Notice, "u", "falling_behind hot_key"),
     ] {
         let mut found = falling_behind();
-        found.hot_topic = Some("t".to_owned());
+        found.source = Some("t".to_owned());
         let of_topic = Concern {
-            topic: Some(topic.to_owned()),
+            source: Some(topic.to_owned()),
             ..Concern::new(topic_rank, "hot_key", "It has a hot key")
         };
         let concerns = vec![short_form(found, group_rank), of_topic];
@@ -215,5 +215,54 @@ fn a_hot_key_is_reported_once_for_a_group_and_its_topic() {
         let shown = answer.findings.iter().chain(&answer.notes);
         let causes: Vec<_> = shown.map(|it| it.cause).collect();
         assert_eq!(causes.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_group_is_said_to_catch_up_only_while_its_lag_shrinks() {
+    for (arriving, is_shrinking) in [(40, true), (60, false)] {
+        let mut group = Group::classic();
+        group.produce(10_000);
+        let all = group.run(60, |group| {
+            group.produce(arriving);
+            group.commit(0, 50);
+        });
+        let is_said = all.iter().any(|it| it.words().1 == "is catching up");
+        assert_eq!(is_said, is_shrinking);
+    }
+}
+
+#[test]
+fn one_refusal_by_the_registry_is_a_problem_unless_a_registration_may_follow() {
+    for (client, api, error, seconds, expected) in [
+        (
+            "",
+            "POST /subjects/s/versions",
+            "40901",
+            0,
+            Some(Rank::Problem),
+        ),
+        (
+            "Java",
+            "GET /schemas/ids/7",
+            "40403",
+            0,
+            Some(Rank::Problem),
+        ),
+        ("Java", "POST /subjects/s", "40403", 15, None),
+        ("Java", "POST /subjects/s", "40403", 16, Some(Rank::Problem)),
+        ("mini-broker", "PUT /config", "42203", 0, Some(Rank::Note)),
+        ("curl", "GET /api", "BAD_ARGUMENT", 0, Some(Rank::Note)),
+    ] {
+        let mut refusal = Refusal::default();
+        let subject = &mut refusal.subject;
+        (subject.protocol, subject.client) = ("http", client.into());
+        (subject.api, subject.error) = (api.into(), error.into());
+        refusal.count = 1;
+        if error == "40403" {
+            refusal.kind = RefusalKind::Missing;
+        }
+        let concern = Concern::of_refusal(&refusal, Duration::from_secs(seconds));
+        assert_eq!(concern.map(|it| it.rank), expected, "{api} {error}");
     }
 }

@@ -78,6 +78,10 @@ impl Case<'_> {
         !self.groups.is_empty() || self.readers.iter().any(|it| it.settings.protocol != "http")
     }
 
+    pub(super) fn is_compacted(&self) -> bool {
+        !self.scan.backlogs.is_empty()
+    }
+
     pub(super) fn has_shared_group(&self) -> bool {
         self.groups.iter().any(|it| it.row.members > 1)
     }

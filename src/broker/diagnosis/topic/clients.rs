@@ -8,12 +8,14 @@ use super::report::{ClientRow, Finding};
 use crate::api::{as_word, counted, quoted};
 use crate::auth::Resource;
 use crate::broker::diagnosis::answer::Rank;
-use crate::broker::diagnosis::evidence::SAMPLE_INTERVAL;
-use crate::broker::usage::{Client, Clients, LAST_PARTITION};
+use crate::broker::diagnosis::evidence::{PATIENCE, SAMPLE_INTERVAL};
+use crate::broker::registry::Topic;
+use crate::broker::usage::{Client, LAST_PARTITION};
 use crate::broker::{Broker, Refusal};
 use crate::fs::Fs;
 use crate::record::Isolation;
 
+const MISSPELT: &str = "so one of the names may be misspelt";
 /// The words by which frameworks name topics that are empty while all is well.
 const DEAD_LETTER_WORDS: [&str; 8] = [
     "dlq",
@@ -90,17 +92,18 @@ fn is_for_dead_letters<F: Fs>(topic: &str, broker: &Broker<F>) -> bool {
             .any(|queue| configs.dead_letter_topic(queue) == Some(topic))
 }
 
-/// Whether a similar topic has writers, and whether it has readers. Topics that differ only in a
-/// number are siblings, not misspellings.
-fn use_of_similar<F: Fs>(case: &Case<'_>, name: &str, broker: &Broker<F>) -> Option<(bool, bool)> {
+/// Adds a topic with a similar name to `text`, and returns it if one name may be a misspelling of
+/// the other. Topics that differ only in a number are siblings.
+fn mention_similar<'b, F: Fs>(
+    case: &Case<'_>,
+    text: &mut String,
+    broker: &'b Broker<F>,
+) -> Option<&'b Topic> {
+    let name = case.viewer.suggest_topic(&case.topic.name)?;
+    text.extend([" A topic with a similar name exists: ", &name, "."]);
     let letters = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");
-    let topic = broker
-        .store
-        .topics
-        .named(name.as_bytes())
-        .filter(|_| letters(name) != letters(&case.topic.name))?;
-    let has_any = |clients: &Clients| !clients.list().is_empty();
-    Some((has_any(&topic.usage.writers), has_any(&topic.usage.readers)))
+    let topic = broker.store.topics.named(name.as_bytes());
+    topic.filter(|_| letters(&name) != letters(&case.topic.name))
 }
 
 fn never_written<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> {
@@ -116,25 +119,14 @@ fn never_written<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> 
             "No record has ever been written to this topic, which is normal for dead letters.";
         return Some(Writers.fact("never_written", text.to_owned()));
     }
-    let similar = case.viewer.suggest_topic(&case.topic.name);
-    let (rank, words) = match &similar {
-        Some(name)
-            if case.is_read() && matches!(use_of_similar(case, name, broker), Some((true, _))) =>
-        {
-            (
-                Rank::Notice,
-                format!(
-                    "has a consumer, but producers write to {name}, so one of the names may be misspelt"
-                ),
-            )
-        }
-        _ => (Rank::Note, "is empty".to_owned()),
+    let mut text = "No record has ever been written to this topic.".to_owned();
+    let meant = mention_similar(case, &mut text, broker)
+        .filter(|it| case.is_read() && !it.usage.writers.list().is_empty());
+    let rank = Rank::Notice.note_unless(meant.is_some());
+    let words = match meant.map(|it| &it.name) {
+        Some(name) => format!("has a consumer, but producers write to {name}, {MISSPELT}"),
+        None => "is empty".to_owned(),
     };
-    let similar = similar.map(|name| format!(" A topic with a similar name exists: {name}."));
-    let text = format!(
-        "No record has ever been written to this topic.{}",
-        similar.unwrap_or_default()
-    );
     Some(Writers.warning("never_written", text).advise(
         "Check the producer's topic name and delivery errors, and that it calls flush() or close() before it exits: the broker cannot see records that stay in a client's buffer. `mini-broker status` lists clients that cannot connect.",
     ).brief(rank, &words))
@@ -170,23 +162,20 @@ fn unread<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<Finding> {
     if !case.readers.is_empty() || !case.groups.is_empty() {
         return None;
     }
-    let similar = case.viewer.suggest_topic(&case.topic.name);
-    let meant = similar.as_deref().filter(|name| {
-        !case.writers.is_empty() && matches!(use_of_similar(case, name, broker), Some((_, true)))
-    });
-    let rank = meant.map(|_| Rank::Notice);
-    let words = format!(
-        "has a producer, but consumers read {}, so one of the names may be misspelt",
-        meant.unwrap_or_default()
-    );
-    let similar = similar.map(|name| format!(" A topic with a similar name exists: {name}."));
-    let text = format!(
-        "The broker has seen no consumer of this topic since it started.{}",
-        similar.unwrap_or_default()
-    );
-    Some(Readers.fact("no_readers", text).advise(
+    let mut text = "The broker has seen no consumer of this topic since it started.".to_owned();
+    let meant = mention_similar(case, &mut text, broker);
+    let mut finding = Readers.fact("no_readers", text).advise(
         "If one is running, check its topic name, and that it polls. `mini-broker status` lists refused clients.",
-    ).brief(rank, &words))
+    );
+    if let Some(Topic { name, usage, .. }) = meant.filter(|it| !it.usage.readers.list().is_empty())
+        && let Some(since) = case.writers.iter().map(|it| it.first_seen).min()
+    {
+        let gets_nothing = usage.writers.list().iter().all(|it| it.seen.get() < since);
+        let words = format!("has a producer, but consumers read {name}, {MISSPELT}");
+        finding = finding.brief(Rank::notice_if(gets_nothing), &words);
+        finding.source = Some(name.to_string());
+    }
+    Some(finding)
 }
 
 fn records_outside(case: &Case<'_>, partitions: &[u32]) -> u64 {
@@ -264,7 +253,7 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
         );
         return finding
             .advise("Assign all partitions, or subscribe with a group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
-            .brief(Rank::Notice, &words);
+            .brief(Rank::Pattern, &words);
     }
     let gets_nothing = start.ahead == 0 && case.writers.iter().all(|it| it.seen.get() <= began);
     let has_skipped = start.skipped > start.ahead && (gets_nothing || client.is_connected());
@@ -272,10 +261,9 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
         "has a consumer that started at or near the end, and skipped {}",
         counted(start.skipped, "older record")
     );
-    finding.brief(
-        has_skipped.then_some(Rank::notice_if(gets_nothing && client.is_connected())),
-        &words,
-    )
+    let is_waiting = began + PATIENCE <= case.now.mono && !case.is_compacted();
+    let rank = Rank::notice_if(is_waiting).note_unless(gets_nothing && client.is_connected());
+    finding.brief(has_skipped.then_some(rank), &words)
 }
 
 fn rereads(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
@@ -296,7 +284,7 @@ fn rereads(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
             .fact("reader_starts_over", text)
             .advise("To resume or to share the work, subscribe with a group.id, and commit.")
             .brief(
-                is_ranked.then_some(Rank::notice_if(client.is_connected())),
+                is_ranked.then_some(Rank::Pattern.note_unless(client.is_connected())),
                 "has a consumer without a group, which reads the same records at each start",
             )
     })

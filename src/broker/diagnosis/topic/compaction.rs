@@ -120,7 +120,7 @@ fn contents(case: &Case<'_>, config: &LogConfig, superseded: u64) -> Vec<Finding
                 .warning("not_tombstones", text)
                 .advise("To delete a key, send a null value.")
                 .brief(
-                    Rank::Notice,
+                    Rank::Pattern,
                     "keeps keys whose values only look like tombstones",
                 ),
         );

@@ -10,6 +10,7 @@ use crate::api::{as_word, counted};
 use crate::broker::Broker;
 use crate::broker::diagnosis::answer::Rank;
 use crate::broker::diagnosis::evidence::SAMPLE_INTERVAL;
+use crate::broker::diagnosis::stem;
 use crate::broker::usage::LAST_PARTITION;
 use crate::fs::Fs;
 
@@ -21,22 +22,31 @@ const IDEMPOTENCE: &str = "Set enable.idempotence=true in the producer.";
 
 pub(super) fn findings<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
     let copied = case.sample.contents.iter().filter(|it| it.copies > 0);
+    let is_resent = is_from_kafka(case, copied.clone().map(|it| it.copies).sum());
     let (retries, repeats): (Vec<&Content>, Vec<&Content>) =
-        copied.partition(|it| it.looks_retried);
+        copied.partition(|it| it.looks_retried && (is_resent || case.writers.is_empty()));
     let is_unique = case.sample.records > 1 && retries.is_empty() && repeats.is_empty();
     let unique = is_unique.then(|| {
         let text = "No two sampled records have the same key and value. To tell a repeated delivery from a second record, compare the partition and offset in the consumer.";
         Duplicates.fact("no_duplicates", text.to_owned())
     });
     let found = [
-        retried(case, &retries),
-        repeated(case, &repeats),
+        retried(case, &retries, is_resent),
+        repeated(case, &repeats, is_resent),
         unique,
         not_idempotent(case),
         several_groups(case),
         workers_without_group(case, broker),
     ];
     found.into_iter().flatten().collect()
+}
+
+/// Whether Kafka producers must have sent some of the copies. Equal lines of `produce` look like
+/// retries, because the broker gives them one timestamp.
+fn is_from_kafka(case: &Case<'_>, copies: u64) -> bool {
+    let writers = case.writers.iter();
+    let (kafka, own): (Vec<_>, Vec<_>) = writers.partition(|it| it.settings.protocol == "kafka");
+    !kafka.is_empty() && copies > own.iter().map(|it| it.records.get()).sum::<u64>()
 }
 
 /// Their number and an example.
@@ -50,23 +60,24 @@ fn copies(case: &Case<'_>, contents: &[&Content]) -> Option<String> {
     ))
 }
 
-fn retried(case: &Case<'_>, contents: &[&Content]) -> Option<Finding> {
+fn retried(case: &Case<'_>, contents: &[&Content], is_resent: bool) -> Option<Finding> {
     let text = format!(
         "The topic stores duplicates with the same key, value and timestamp: {}. They came in separate batches without idempotence, as when a producer retries after a timeout or a lost response.",
         copies(case, contents)?
     );
-    Some(
-        Duplicates
-            .warning("retried_records", text)
-            .advise(IDEMPOTENCE)
-            .brief(
-                Rank::Problem,
-                "has records that a producer without idempotence has retried and stored twice",
-            ),
-    )
+    let rank = match contents {
+        [only] if only.copies == 1 => Rank::Pattern,
+        _ if is_resent => Rank::Problem,
+        _ => Rank::Pattern,
+    };
+    let words = "has records that a producer without idempotence has retried and stored twice";
+    let finding = Duplicates
+        .warning("retried_records", text)
+        .at(contents.first()?.last);
+    Some(finding.advise(IDEMPOTENCE).brief(rank, words))
 }
 
-fn repeated(case: &Case<'_>, contents: &[&Content]) -> Option<Finding> {
+fn repeated(case: &Case<'_>, contents: &[&Content], is_resent: bool) -> Option<Finding> {
     let reason = if contents.iter().all(|it| it.is_idempotent) {
         "Their producers are idempotent, so the application itself sent them again. Idempotence covers neither a second send() nor a restarted or second producer."
     } else {
@@ -82,9 +93,14 @@ fn repeated(case: &Case<'_>, contents: &[&Content]) -> Option<Finding> {
     let are_distinctive = sample.values.len() >= DISTINCT_VALUES_MIN
         && 10 * sample.values.len() >= 9 * sample.contents.len()
         && copies <= COPIES_MAX * contents.len() as u64;
+    // Records that are sent again keep their order, unlike values that recur by chance.
+    let runs = contents.chunk_by(|a, b| a.last.1 - a.first.1 == b.last.1 - b.first.1);
+    let is_rerun = is_resent && 2 * runs.count() <= contents.len() && !case.is_compacted();
+    let rank = Rank::notice_if(is_rerun).note_unless(copies > COPIES_MAX);
     Some(Duplicates.fact("repeated_records", text)
+        .at(contents.first()?.last)
         .advise("Look for a second producer, a rerun or a retry, and set enable.idempotence=true. That does not cover a second send(), so consumers must then detect repeats by an id.")
-        .brief(are_distinctive.then_some(Rank::notice_if(copies > COPIES_MAX)), "has records that producers sent more than once"))
+        .brief(are_distinctive.then_some(rank), "has records that producers sent more than once"))
 }
 
 fn not_idempotent(case: &Case<'_>) -> Option<Finding> {
@@ -112,7 +128,7 @@ fn several_groups(case: &Case<'_>) -> Option<Finding> {
         let words = format!("may be read under a new group.id by each instance or start, such as {one} and {other}");
         finding
             .advise("If they belong to one application that should get each record once, give all its instances the same, fixed group.id, with auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
-            .brief(Rank::Notice, &words)
+            .brief(Rank::Pattern, &words)
     })
 }
 
@@ -127,16 +143,9 @@ fn numbered_groups(case: &Case<'_>) -> Option<(String, String)> {
     let mut active = case.groups.iter().filter(|it| has_read(&it.name));
     active.find_map(|group| {
         let name = &*group.name;
-        let is_generated = |part: &&[u8]| {
-            let is_hex = part.len() >= 4 && part.iter().all(u8::is_ascii_hexdigit);
-            is_hex || part.iter().all(u8::is_ascii_digit)
-        };
-        let parts = name.rsplit(u8::is_ascii_punctuation);
-        let stem: Vec<_> = parts.clone().skip_while(is_generated).collect();
         // Tools generate their names on purpose.
-        let is_own = name.iter().any(u8::is_ascii_digit) && !name.starts_with(b"console-consumer-");
-        let other = seen.insert((stem, parts.count()), name)?;
-        is_own.then(|| (as_word(other), as_word(name)))
+        let stem = stem(name).filter(|stem| *stem != b"console-consumer")?;
+        Some((as_word(seen.insert(stem, name)?), as_word(name)))
     })
 }
 
@@ -168,5 +177,5 @@ fn workers_without_group<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<F
     );
     Some(Duplicates.fact("workers_without_group", text)
         .advise("To share the work, give them the same group.id, and use subscribe(), not assign(). Set auto.offset.reset=earliest: otherwise a new group skips the waiting records.")
-        .brief(Rank::Notice, "delivers the same records to several consumers that are in no group"))
+        .brief(Rank::Pattern, "delivers the same records to several consumers that are in no group"))
 }

@@ -15,11 +15,18 @@ use crate::broker::{Broker, TopicLags};
 use crate::fs::Fs;
 
 impl<F: Fs> Broker<F> {
-    /// It includes a group whose members have left without a commit.
-    pub(super) fn is_read_by(&self, topic: &str, group: &[u8]) -> bool {
-        let evidence = self.observations.groups.get(group);
-        self.has_group_in(group, topic)
-            || evidence.is_some_and(|it| it.positions.topics.contains_key(topic))
+    pub(super) fn undiagnosed_group(&self, name: Rc<[u8]>) -> Group {
+        let evidence = self.observations.groups.get(&name);
+        Group {
+            row: GroupRow {
+                group: escaped(&name),
+                members: self.groups.group_summary(&name).members,
+                ..GroupRow::default()
+            },
+            findings: Vec::new(),
+            clients: evidence.map(|it| it.clients.clone()).unwrap_or_default(),
+            name,
+        }
     }
 
     pub(super) fn group_of_topic(
@@ -31,7 +38,7 @@ impl<F: Fs> Broker<F> {
     ) -> Group {
         let mut lags = TopicLags::default();
         let diagnosis = self.diagnose(&name, viewer, &mut lags, true, now);
-        let ((cause, words), group) = (diagnosis.cause.words(), as_word(&name));
+        let ((cause, words), group) = (diagnosis.words(), as_word(&name));
         let summary = format!("{group} {words}.");
         let mut findings = Vec::new();
         if diagnosis.advice.is_some() || diagnosis.cause != Cause::UpToDate {
@@ -42,32 +49,18 @@ impl<F: Fs> Broker<F> {
             finding.advice = diagnosis
                 .advice
                 .filter(|_| diagnosis.cause != Cause::FallingBehind || diagnosis.busiest.is_none());
-            finding.command = diagnosis
-                .command
-                .map(|words| format!("mini-broker {words}"));
+            finding.command = diagnosis.command;
             findings.push(finding);
         }
         for note in diagnosis.report.into_iter().flat_map(Report::into_notes) {
             findings.push(Readers.fact("group_note", format!("Group {group}: {note}")));
         }
-        let lag = if self.has_group_in(&name, topic) {
-            self.total_lag(&name, topic, &mut lags)
-        } else {
-            0
-        };
-        let evidence = self.observations.groups.get(&name);
-        Group {
-            row: GroupRow {
-                group: escaped(&name),
-                members: self.groups.group_summary(&name).members,
-                lag,
-                cause,
-                summary,
-            },
-            findings,
-            clients: evidence.map(|it| it.clients.clone()).unwrap_or_default(),
-            name,
+        let mut group = self.undiagnosed_group(name);
+        if self.has_group_in(&group.name, topic) {
+            group.row.lag = self.total_lag(&group.name, topic, &mut lags);
         }
+        (group.row.cause, group.row.summary) = (cause, summary);
+        Group { findings, ..group }
     }
 
     /// Names the key that has most of the recent records in the group's busiest partition, if one has. It takes one read.
@@ -96,7 +89,7 @@ impl<F: Fs> Broker<F> {
                 "the hot key {} has most of the records of {topic}/{number}",
                 key.text
             ));
-            diagnosis.hot_topic = Some(topic.clone());
+            diagnosis.source = Some(topic.clone());
             diagnosis.advice = Some(HOT_KEY_ADVICE.to_owned());
         }
         Some(())

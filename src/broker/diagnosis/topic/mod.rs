@@ -54,36 +54,20 @@ pub(in crate::broker) struct Access {
 #[derive(Debug, Default)]
 pub(crate) struct Inspection {
     pub(in crate::broker) topic: Vec<u8>,
+    pub(in crate::broker) skips_records: bool,
     uuid: Option<TopicUuid>,
     scan: Scan,
     last_group: Option<Rc<[u8]>>,
     groups: Vec<Group>,
-    /// The groups that are left to consider, the next one last. `None` considers all.
-    candidates: Option<Vec<Rc<[u8]>>>,
-    /// The sample is smaller by this factor.
-    divisor: u64,
+    /// In a short answer, the sample is smaller by this factor, and `groups` are given.
+    divisor: Option<u64>,
 }
 
 impl Inspection {
     pub(crate) fn new(topic: &[u8]) -> Self {
         Self {
             topic: topic.to_owned(),
-            divisor: 1,
             ..Self::default()
-        }
-    }
-
-    /// For one of several topics in a short answer.
-    pub(in crate::broker) fn bounded(
-        topic: &[u8],
-        mut candidates: Vec<Rc<[u8]>>,
-        divisor: u64,
-    ) -> Self {
-        candidates.reverse();
-        Self {
-            candidates: Some(candidates),
-            divisor,
-            ..Self::new(topic)
         }
     }
 
@@ -98,6 +82,21 @@ impl Inspection {
 }
 
 impl<F: Fs> Broker<F> {
+    /// For one of several topics in a short answer, which diagnoses the groups by itself.
+    pub(in crate::broker) fn brief_inspection(
+        &self,
+        topic: &[u8],
+        groups: Vec<Rc<[u8]>>,
+        divisor: u64,
+    ) -> Inspection {
+        let groups = groups.into_iter().take(GROUPS_MAX);
+        Inspection {
+            groups: groups.map(|name| self.undiagnosed_group(name)).collect(),
+            divisor: Some(divisor),
+            ..Inspection::new(topic)
+        }
+    }
+
     /// The first part of an inspection. It starts over if the topic was deleted and created again.
     pub(in crate::broker) fn scan_topic(
         &mut self,
@@ -108,13 +107,10 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Option<Pause>, RequestError> {
         let (_, topic) = self.store.find_topic(&inspection.topic)?;
         if inspection.uuid != Some(topic.uuid) {
-            *inspection = Inspection {
-                uuid: Some(topic.uuid),
-                scan: Scan::new(&self.store, topic, inspection.divisor),
-                candidates: inspection.candidates.take(),
-                divisor: inspection.divisor,
-                ..Inspection::new(&inspection.topic)
-            };
+            if inspection.uuid.replace(topic.uuid).is_some() {
+                (inspection.groups, inspection.last_group) = (Vec::new(), None);
+            }
+            inspection.scan = Scan::new(&self.store, topic, inspection.divisor.unwrap_or(1));
         }
         Ok(inspection
             .scan
@@ -133,14 +129,12 @@ impl<F: Fs> Broker<F> {
         let (_, topic) = self.store.find_topic(&inspection.topic)?;
         let groups = &mut inspection.groups;
         while groups.len() < GROUPS_MAX
-            && let Some(name) = inspection.candidates.as_mut().map_or_else(
-                || viewer.next_group(inspection.last_group.as_deref()),
-                Vec::pop,
-            )
+            && inspection.divisor.is_none()
+            && let Some(name) = viewer.next_group(inspection.last_group.as_deref())
         {
             work::charge(work::CALL);
             inspection.last_group = Some(Rc::clone(&name));
-            if self.is_read_by(&topic.name, &name) {
+            if self.topics_read_by(&name).contains(&*topic.name) {
                 groups.push(self.group_of_topic(&topic.name, name, viewer, now));
             }
             if budget.is_spent() {

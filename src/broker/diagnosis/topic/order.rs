@@ -183,7 +183,7 @@ fn changed_partitioner(case: &Case<'_>) -> Option<Finding> {
         now.name()
     );
     Some(Order.warning("partitioner_changed", text).advise(PARTITIONER_ADVICE)
-        .brief(Rank::Notice, "was written with two partitioners, so a key's records can be consumed out of order"))
+        .brief(Rank::Pattern, "was written with two partitioners, so a key's records can be consumed out of order"))
 }
 
 fn stable_keys(case: &Case<'_>) -> Option<Finding> {
@@ -213,7 +213,8 @@ fn grown(case: &Case<'_>) -> Option<Finding> {
             .rows
             .iter()
             .any(|row| row.partition >= before && row.records > 0);
-    let rank = (may_have_moved && case.is_fresh(at)).then_some(Rank::notice_if(has_moved));
+    let rank =
+        (may_have_moved && case.is_fresh(at)).then_some(Rank::Pattern.note_unless(has_moved));
     Some(
         Order
             .fact("partitions_added", text)
@@ -253,7 +254,7 @@ fn hot_key(case: &Case<'_>) -> Option<Finding> {
         );
         let rank = case
             .has_shared_group()
-            .then_some(Rank::notice_if(2 * key.records > sample.records));
+            .then_some(Rank::Pattern.note_unless(2 * key.records > sample.records));
         Order.warning("hot_key", text).advise(HOT_KEY_ADVICE).brief(
             rank,
             "has a hot key, which only one member of a group can process",
@@ -300,7 +301,10 @@ fn skew(case: &Case<'_>) -> Option<Finding> {
         Order
             .fact("uneven_partitions", text)
             .advise("Use a key with many values, and let the partitioner choose the partition.")
-            .brief(is_ranked.then_some(Rank::notice_if(is_extreme)), &words),
+            .brief(
+                is_ranked.then_some(Rank::Pattern.note_unless(is_extreme)),
+                &words,
+            ),
     )
 }
 
@@ -323,7 +327,7 @@ fn backwards(case: &Case<'_>) -> Option<Finding> {
     let inversion_ms = case.sample.key_inversion_ms;
     let is_one_sequence = case.topic.partition_count() == 1 && case.sample.keys.is_empty();
     let rank = (inversion_ms > 0 || is_one_sequence)
-        .then_some(Rank::notice_if(inversion_ms >= INVERSION_MS_MIN));
+        .then_some(Rank::Notice.note_unless(inversion_ms >= INVERSION_MS_MIN));
     let reason = match case.writers.as_slice() {
         [only] if only.connections.get() == 1 && !retries => {
             "the application sent them in that order"
@@ -342,6 +346,7 @@ fn backwards(case: &Case<'_>) -> Option<Finding> {
     Some(
         Order
             .fact("timestamps_out_of_order", text)
+            .at(place)
             .advise("Send each key from one producer and thread, with enable.idempotence=true.")
             .brief(
                 rank,

@@ -89,7 +89,7 @@ fn lone_transactions(case: &Case<'_>) -> Option<Finding> {
             .fact("transaction_per_record", text)
             .advise("If it is too slow, put more records into each transaction.")
             .brief(
-                Rank::notice_if(is_busy),
+                Rank::Pattern.note_unless(is_busy),
                 "has a producer that commits a transaction for each record of a partition",
             ),
     )
@@ -106,7 +106,8 @@ fn one_by_one(case: &Case<'_>, client: &Client) -> Option<Finding> {
     let matters = series.writes >= WAITED_MIN.0 || series.time >= WAITED_MIN.1;
     let is_typical = 10 * u64::from(series.writes) >= client.records.get();
     let advice = "Do not call flush(), get() or await after each send: send many records, and wait once. If each must wait, set linger.ms=0. Also check that batch.size allows batches.";
-    let rank = (is_typical && case.is_fresh(series.end)).then_some(Rank::notice_if(matters));
+    let rank =
+        (is_typical && case.is_fresh(series.end)).then_some(Rank::Pattern.note_unless(matters));
     Some(Writers.fact("waits_for_each_record", text).advise(advice)
         .brief(rank, "has a producer that is slow because it waits for each record before it sends the next"))
 }
@@ -158,7 +159,8 @@ fn delayed(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
     } else {
         "Lower linger.ms; if its buffer is full, raise batch.size or compress. A late clock looks the same."
     };
-    let rank = (is_queueing || client.is_connected()).then_some(Rank::notice_if(is_queueing));
+    let rank =
+        (is_queueing || client.is_connected()).then_some(Rank::Pattern.note_unless(is_queueing));
     Some(
         Writers
             .fact("delayed_in_producer", text)
@@ -198,7 +200,7 @@ fn churn(case: &Case<'_>, writers: &[&Rc<Client>]) -> Option<Finding> {
     let is_per_record = client.records.get() < 2 * client.writes.get();
     let is_application = client.settings.protocol == "kafka";
     let rank = (is_per_record && is_application && case.is_fresh(client.seen.get()))
-        .then_some(Rank::Notice);
+        .then_some(Rank::Pattern);
     Some(Writers.warning("connection_per_write", text).advise(
         "Create one producer and reuse it. A new one for each record is slow, cannot batch, and gives no order between its records and the next producer's.",
     )

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::api::first_sentence;
 use crate::auth::shell_command;
-use crate::broker::diagnosis::answer::{Concern, Rank};
+use crate::broker::diagnosis::answer::{Concern, Rank, is_of_streams};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicReport {
@@ -43,7 +43,7 @@ pub(super) struct ClientRow {
     pub(super) began_ago_ms: Option<u128>,
 }
 
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub(super) struct GroupRow {
     pub(super) group: String,
     pub(super) members: usize,
@@ -62,9 +62,10 @@ pub(super) struct PartitionRow {
     pub(super) keys: Option<u64>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Section {
+    #[default]
     Writers,
     Readers,
     Order,
@@ -72,7 +73,7 @@ pub(super) enum Section {
     Lifetime,
 }
 
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub(super) struct Finding {
     pub(super) section: Section,
     cause: &'static str,
@@ -81,6 +82,11 @@ pub(super) struct Finding {
     text: String,
     pub(super) advice: Option<String>,
     pub(super) command: Option<String>,
+    partition: Option<u32>,
+    offset: Option<i64>,
+    /// See [`Concern::source`], if that is not the topic itself.
+    #[serde(skip)]
+    pub(super) source: Option<String>,
     /// See [`Self::brief`].
     #[serde(skip)]
     brief: Option<(Rank, String)>,
@@ -90,10 +96,15 @@ impl TopicReport {
     pub(in crate::broker) fn into_concerns(self) -> impl Iterator<Item = Concern> {
         let topic = self.topic;
         self.findings.into_iter().filter_map(move |finding| {
-            let (rank, words) = finding.brief?;
+            let (mut rank, words) = finding.brief?;
+            if rank == Rank::Notice && is_of_streams(&topic) {
+                rank = Rank::Pattern;
+            }
             Some(Concern {
                 topic: Some(topic.clone()),
                 evidence: Some(first_sentence(&finding.text)),
+                record: finding.partition.zip(finding.offset),
+                source: finding.source.or_else(|| Some(topic.clone())),
                 advice: finding.advice,
                 command: finding.command,
                 ..Concern::new(rank, finding.cause, &format!("Topic {topic} {words}"))
@@ -107,11 +118,8 @@ impl Section {
         Finding {
             section: self,
             cause,
-            warning: false,
             text,
-            advice: None,
-            command: None,
-            brief: None,
+            ..Finding::default()
         }
     }
 
@@ -128,6 +136,11 @@ impl Finding {
     /// begins with the topic. The first sentence of its text is the evidence.
     pub(super) fn brief(mut self, rank: impl Into<Option<Rank>>, words: &str) -> Self {
         self.brief = rank.into().map(|rank| (rank, words.to_owned()));
+        self
+    }
+
+    pub(super) fn at(mut self, (partition, offset): (u32, i64)) -> Self {
+        (self.partition, self.offset) = (Some(partition), Some(offset));
         self
     }
 

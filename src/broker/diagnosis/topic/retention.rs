@@ -110,7 +110,8 @@ fn deleted<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
         || case.records() == 0
         || case.readers.iter().any(came_late)
         || reason != Reason::Time;
-    let rank = (age <= FRESH && is_surprising).then_some(Rank::notice_if(was_unread));
+    let rank = Rank::notice_if(case.records() == 0 && !case.readers.is_empty());
+    let rank = (age <= FRESH && is_surprising).then_some(rank.note_unless(was_unread));
     let mut finding = Lifetime
         .fact(code, text)
         .brief(rank, &format!("no longer has its oldest records: {why}"));
@@ -162,7 +163,7 @@ fn old_timestamps<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
         )
     } else {
         finding.brief(
-            Rank::Notice,
+            Rank::Pattern,
             "has wrong timestamps, which retention goes by",
         )
     };
@@ -199,7 +200,7 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
     };
     let words = format!("has timestamps in the future, which {effect}");
     let finding = Lifetime.warning("future_timestamps", text);
-    Some(finding.advise(&advice).brief(Rank::Notice, &words))
+    Some(finding.advise(&advice).brief(Rank::Pattern, &words))
 }
 
 fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
@@ -278,7 +279,7 @@ fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
     let has_deleted = case.scan.rows.iter().any(|row| row.earliest > 0);
     let is_far_beyond = is_old && oldest.due.is_none() && age_ms / 2 > config.retention_ms;
     let is_losing = loses_late_records(case, store);
-    let rank = Rank::notice_if(!has_deleted || is_far_beyond || largest / 4 > limit);
+    let rank = Rank::Pattern.note_unless(!has_deleted || is_far_beyond || largest / 4 > limit);
     let words = format!("keeps records beyond its retention, because {reason}");
     (!is_losing).then(|| {
         Lifetime
@@ -343,7 +344,7 @@ fn ignored_setting<F: Fs>(
         Lifetime
             .fact("ignored_setting", text)
             .advise(advice)
-            .brief(Rank::notice_if(age_ms > limit_ms), &words),
+            .brief(Rank::Pattern.note_unless(age_ms > limit_ms), &words),
     )
 }
 

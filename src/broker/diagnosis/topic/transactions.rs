@@ -65,6 +65,7 @@ fn open<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Vec<Finding> {
             span(timeout.saturating_sub(age))
         );
         let mut finding = Readers.fact("open_transaction", text);
+        finding.source = is_visible.then(|| id.to_string());
         finding.warning = age >= LATE;
         if finding.warning && is_visible {
             finding = finding
@@ -108,6 +109,6 @@ fn aborted(case: &Case<'_>) -> Option<Finding> {
     Some(
         Readers
             .warning("reads_aborted_records", text)
-            .advise("Set isolation.level=read_committed in the consumer.").brief(Rank::notice_if(reader.is_connected() || reader.settings.group.is_some()), "has a read_uncommitted consumer, which also gets the records of aborted transactions"),
+            .advise("Set isolation.level=read_committed in the consumer.").brief(Rank::Notice.note_unless(reader.is_connected() || reader.settings.group.is_some()), "has a read_uncommitted consumer, which also gets the records of aborted transactions"),
     )
 }
