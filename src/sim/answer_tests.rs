@@ -484,5 +484,7 @@ fn a_failing_record_is_named_while_other_partitions_follow_their_traffic() {
         let answer = expect(&mut admin, "WHY", &["stuck_at_record"]).await;
         let text = answer["findings"][0]["text"].as_str().unwrap();
         assert!(text.contains("offset 2 of orders/1"), "{text}");
+        let _successor = Member::start(&sim, &["orders"], &[9, 2]).await;
+        expect(&mut admin, "WHY", &["stuck_at_record"]).await;
     });
 }

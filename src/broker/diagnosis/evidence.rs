@@ -235,6 +235,13 @@ impl Evidence {
         self.longest_wait.0 * 3 / 2 + SAMPLE_INTERVAL
     }
 
+    /// Whether the record at this position had been waiting when the last consumer closed.
+    pub(super) fn was_stuck_at(&self, key: PartitionKey, offset: i64) -> bool {
+        let pair = self.waits.get(&key).zip(self.members.departures.back());
+        let closed = pair.filter(|(it, last)| it.position == offset && last.exit() == Exit::Closed);
+        closed.is_some_and(|(wait, last)| wait.since + SAMPLE_INTERVAL <= last.at)
+    }
+
     /// A consumer has started at a new offset of this partition.
     pub(super) fn restart_wait(&mut self, key: PartitionKey) {
         self.waits.remove(&key);

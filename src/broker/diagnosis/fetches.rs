@@ -178,11 +178,8 @@ impl<F: Fs> Broker<F> {
         all.readers.insert(fetch.connection, Rc::clone(group));
         let evidence = all.groups.get_mut(group)?;
         evidence.positions.note_topic(&part.topic, id);
-        if evidence
-            .positions
-            .entry(id, number)?
-            .note_start(start, fetch)
-        {
+        let position = evidence.positions.entry(id, number)?;
+        if position.note_start(start, fetch) && !evidence.was_stuck_at(key, start.offset) {
             evidence.restart_wait(key);
         }
         Some(Rc::clone(group))

@@ -224,8 +224,7 @@ impl Case<'_> {
             .filter(|partition| !self.is_reading || !partition.is_subscribed);
         let most = unread.max_by_key(|partition| evidence.unread(partition));
         let most = most.filter(|partition| evidence.unread(partition) > 0);
-        let lag_of = |partition: &Partition<'_>| distance(partition.next, partition.end);
-        let lag: u64 = in_lag.map(lag_of).sum();
+        let lag: u64 = in_lag.map(|it| distance(it.next, it.end)).sum();
         let words = match most {
             Some(partition) => format!(
                 "{}, and no member is assigned to it.",
@@ -257,8 +256,9 @@ impl Case<'_> {
             None if facts.kind == GroupKind::Simple => false,
             _ => absence > grace,
         };
-        // A short absence of its consumer does not interrupt a trend.
-        if !diagnosis.is_problem && self.trend().is_problem {
+        // The usual short absence of its consumer does not interrupt a trend.
+        let is_brief = absence <= RECENT.min(SAMPLE_INTERVAL + evidence.members.last_pause);
+        if !diagnosis.is_problem && is_brief && self.trend().is_problem {
             return None;
         }
         if self.is_reading {

@@ -12,7 +12,7 @@ use crate::broker::diagnosis::members::member_name;
 use crate::broker::diagnosis::{is_within, span};
 
 /// A smaller lag shows no trend.
-const TREND_LAG_MIN: u64 = 10;
+pub(super) const TREND_LAG_MIN: u64 = 10;
 /// A stall is named after four default intervals of automatic commits, before it is a problem.
 const STALL_MIN: Duration = Duration::from_secs(20);
 const CANDIDATES_MAX: usize = 6;
@@ -59,12 +59,6 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// When the group last advanced in a backlog that it has not finished.
-    pub(super) fn backlog_advance(&self, partition: &Partition<'_>) -> Option<Duration> {
-        let advance = self.evidence.advance(partition, self.now)?;
-        (advance.backlog_end > Some(partition.next)).then_some(advance.at)
-    }
-
     /// The partition at which the application most likely stopped. One without a commit may only be waiting its turn.
     fn suspect(
         &self,
@@ -74,8 +68,12 @@ impl<'a> Case<'a> {
             .filter(|it| self.evidence.unread(it) > 0)
             .max_by_key(|it| {
                 let began = it.position.began.map_or(it.earliest, |start| start.offset);
+                let in_backlog = self
+                    .evidence
+                    .advance(it, self.now)
+                    .filter(|advance| advance.backlog_end > Some(it.next));
                 (
-                    self.backlog_advance(it),
+                    in_backlog.map(|advance| advance.at),
                     it.committed > Some(began),
                     self.evidence.stall(it, self.now),
                 )
@@ -347,8 +345,7 @@ impl<'a> Case<'a> {
         let largest = self
             .partitions()
             .max_by_key(|it| self.evidence.unread(it))?;
-        let owner = largest.owner.filter(|_| largest.jobs.is_none())?;
-        let member = self.facts.roster.get(owner)?;
+        let (owner, member) = largest.owner.zip(self.facts.owner(largest))?;
         let mut lag: u128 = 0;
         let mut records = vec![0_u128; self.facts.roster.len()];
         for partition in self.partitions() {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::membership::{exit_advice, exit_detail};
+use super::progress::TREND_LAG_MIN;
 use super::{Case, Cause, Diagnosis, KEEP_UP, LATE, problem};
 use crate::api::{GroupKind, as_word, counted, first_sentence};
 use crate::auth::shell_command;
@@ -219,19 +220,17 @@ impl<'a> Case<'a> {
 
     /// A consumer got as far as one record, asked for it again, and left. That record still waits.
     fn gave_up(&self) -> Option<Concern> {
-        let last = self
-            .last_departure()
-            .filter(|it| self.is_fresh(it.at) && it.exit() == Exit::Closed)?;
-        let was_stuck = |it: &Partition<'_>| {
-            last.at + self.evidence.stall(it, self.now) >= self.now + SAMPLE_INTERVAL
-        };
+        let last = self.last_departure().filter(|it| self.is_fresh(it.at))?;
+        let was_stuck = |it: &Partition<'_>| self.evidence.was_stuck_at(it.key, it.next);
         let was_retried = |it: &Partition<'_>| {
             let began = it.position.began;
             let has_advanced = began.is_some_and(|start| Some(start.offset) < it.committed);
             was_stuck(it) && has_advanced && it.fetch.map(|fetch| fetch.offset) == it.committed
         };
         // A partition may only have waited for the backlog of another.
-        let was_busy = |it: &Partition<'_>| !was_stuck(it) && self.backlog_advance(it).is_some();
+        let since = self.now.saturating_sub(last.at) + LATE;
+        let live_lag = self.evidence.arrivals_in(since).max(TREND_LAG_MIN);
+        let was_busy = |it: &Partition<'_>| !was_stuck(it) && self.evidence.unread(it) > live_lag;
         let waiting = self.partitions().filter(|it| self.evidence.unread(it) > 0);
         if !waiting.clone().any(was_retried) || waiting.clone().any(was_busy) {
             return None;

@@ -266,3 +266,15 @@ fn one_refusal_by_the_registry_is_a_problem_unless_a_registration_may_follow() {
         assert_eq!(concern.map(|it| it.rank), expected, "{api} {error}");
     }
 }
+
+#[test]
+fn a_slow_consumer_that_has_gone_is_not_told_to_be_faster() {
+    let mut group = Group::classic();
+    group.is_named(Cause::FallingBehind, |group| {
+        group.produce(100);
+        group.commit(0, 50);
+    });
+    (group.facts.members, group.is_fetching) = (0, false);
+    let all = group.run(40, |group| group.produce(100));
+    assert!(all[5..].iter().all(|it| it.cause == Cause::NoMembers));
+}
