@@ -20,6 +20,7 @@ import schemas
 import scripts
 import security
 import share
+import shop
 import streams
 import tools
 import transactions
@@ -71,6 +72,7 @@ ALL = {
     "kill-librdkafka": Suite(kills.librdkafka),
     "kill-java": Suite(kills.java),
     "diagnosis": Suite(diagnosis.run),
+    "shop": Suite(shop.run),
     "faults-java": Suite(faults.java),
     "faults-kafkajs": Suite(faults.kafkajs),
     "faults-franz-go": Suite(faults.franz_go),
