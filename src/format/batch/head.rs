@@ -159,6 +159,12 @@ impl BatchHead {
             .wrapping_add(i64::from(self.last_offset_delta))
     }
 
+    /// Whether the checksum in this header is that of the whole batch.
+    #[inline]
+    pub(crate) fn has_crc_of(&self, batch: &[u8]) -> bool {
+        self.crc == crc(batch)
+    }
+
     /// How many records the batch has room for, unless it is compressed.
     #[must_use]
     #[inline]

@@ -156,6 +156,13 @@ impl<F: Fs> Log<F> {
             else {
                 return passed;
             };
+            let start = walk.position();
+            walk.pass_consecutive(window, |position, batch| {
+                position < stop
+                    && position + u64::from(batch.length) <= end
+                    && self.epochs.correction(batch).is_none()
+            });
+            work::charge(usize::try_from(walk.position() - start).unwrap_or(0));
             window.read_at_least(chunk_bytes(&head, walk.position()..stop));
         }
     }

@@ -9,7 +9,7 @@
 use std::io;
 use std::ops::Range;
 
-use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::batch::{self, BatchHead, HEAD_BYTES};
 use crate::format::{Content, DecodeError, EntryHead, Layout, MAGIC, Reason};
 use crate::record::StoredRecord;
 
@@ -423,6 +423,32 @@ impl Walk {
         Ok(Ok(head))
     }
 
+    /// Passes loaded batches while they are intact, consecutive and wanted, and parses each header
+    /// once. `is_wanted` gets a batch's position. Other cases are left to [`Walk::next_intact`].
+    #[inline]
+    pub(in crate::storage) fn pass_consecutive(
+        &mut self,
+        window: &Window<'_>,
+        is_wanted: impl Fn(u64, &BatchHead) -> bool,
+    ) {
+        if self.bounds.layout != Layout::V3 {
+            return;
+        }
+        let mut rest = window.loaded(self.position).unwrap_or_default();
+        while let Ok((head, bytes)) = batch::frame(rest)
+            && head.base_offset == self.expected
+            && head.length < LONG_BYTES
+            && self.bounds.may_hold(&head.entry(), self.expected)
+            && is_wanted(self.position, &head)
+            && head.has_crc_of(bytes)
+        {
+            rest = rest.get(bytes.len()..).unwrap_or_default();
+            self.position += u64::from(head.length);
+            self.expected = head.last_offset() + 1;
+            self.is_expected_exact = true;
+        }
+    }
+
     fn contradicts_log_end(&self, head: &EntryHead) -> bool {
         head.first_offset > self.expected
             && self.bounds.layout == Layout::V3
@@ -575,4 +601,44 @@ pub fn detect_layout(
     rows: &dyn OffsetRows,
 ) -> io::Result<Option<Layout>> {
     Ok(detect_bounds(window, base, upper, rows)?.map(|bounds| bounds.layout))
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+    use crate::storage::segment::window::MemoryRange;
+
+    /// The position and offset at which a walk stops.
+    fn intact_end(file: &MemoryRange, upper: i64, chunk: usize, is_fast: bool) -> (u64, i64) {
+        let bounds = Bounds {
+            base: 0,
+            upper,
+            layout: Layout::V3,
+        };
+        let mut window = Window::new(file, file.bytes.len() as u64, chunk, Vec::new());
+        let mut walk = Walk::new(bounds, 0, 0);
+        while walk.next_intact(&mut window, &Vec::new()).unwrap().is_ok() {
+            walk.pass_consecutive(&window, |_, _| is_fast);
+        }
+        (walk.position, walk.expected)
+    }
+
+    #[test]
+    fn the_fast_loop_agrees_with_the_walk_for_every_flipped_bit() {
+        let offsets = [0..2, 2..3, 3..6, 9..10, 10..12, 12..14];
+        let bytes = offsets
+            .map(|it| batch::without_records(it.start, it.end))
+            .concat();
+        let intact = MemoryRange { position: 0, bytes };
+        assert_eq!(intact_end(&intact, 14, 4096, true).1, 14);
+        for bit in 0..intact.bytes.len() * 8 {
+            let mut file = intact.clone();
+            *file.bytes.get_mut(bit / 8).unwrap() ^= 1 << (bit % 8);
+            for (upper, chunk) in [(14, 150), (13, 4096), (i64::MAX, 4096)] {
+                let [fast, slow] = [true, false].map(|it| intact_end(&file, upper, chunk, it));
+                assert_eq!(fast, slow, "bit {bit}, below {upper}, chunks of {chunk}");
+            }
+        }
+    }
 }

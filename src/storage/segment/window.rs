@@ -145,6 +145,18 @@ impl<'f> Window<'f> {
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
+    /// The bytes from `position` on that [`Window::slice`] returns without reading the file.
+    pub(in crate::storage) fn loaded(&self, position: u64) -> Option<&[u8]> {
+        let bytes = if let Some(cached) = self.cached {
+            cached.rest(position)?
+        } else {
+            let from = usize::try_from(position.checked_sub(self.start)?).ok()?;
+            self.buffer.get(from..self.filled)?
+        };
+        let visible = usize::try_from(self.limit.checked_sub(position)?).ok()?;
+        bytes.get(..bytes.len().min(visible))
+    }
+
     /// Up to 32 bytes at `position`, copied out without moving the window: for looking into places that are far apart.
     ///
     /// # Errors
