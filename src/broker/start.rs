@@ -102,6 +102,7 @@ impl<F: Fs> Broker<F> {
             retention: Retention::new(started.mono.saturating_add(delay)),
             scrub: super::upkeep::scrub::Scrub::default(),
             checks_ahead: VecDeque::new(),
+            replay_turn_bytes: super::read::replay::TURN_BYTES,
             cleaner: Cleaner::new(),
             backup: Backup::default(),
             is_restoring: false,

@@ -54,6 +54,8 @@ pub(super) struct Store<F: Fs> {
     pub(super) scrub: super::upkeep::scrub::Scrub,
     /// Partitions with records to check ahead of a reader.
     pub(super) checks_ahead: VecDeque<PartitionKey>,
+    /// What a fetch of old records checks in one turn. The simulation lowers it.
+    pub(super) replay_turn_bytes: usize,
     pub(super) cleaner: Cleaner<F>,
     pub(super) backup: super::upkeep::backup::Backup,
     /// Whether this is the first start on a backup, and it is not complete.

@@ -149,6 +149,7 @@ impl<F: Fs> Broker<F> {
         self.store.turn += 1;
         self.store.made_in_turn = 0;
         self.store.partitions.end_turn();
+        self.store.waiters.end_turn();
         for connection in self.groups.take_opening() {
             self.store.waiters.wake_one(connection);
         }
@@ -380,6 +381,17 @@ impl<F: Fs> Broker<F> {
     #[cfg(test)]
     pub(crate) fn use_small_journal(&mut self, bytes: usize) {
         self.store.use_small_journal(bytes);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_replay_turn_bytes(&mut self, bytes: usize) {
+        self.store.replay_turn_bytes = bytes;
+    }
+
+    /// Whether a fetch continues its checks in the next turn.
+    #[cfg(test)]
+    pub(crate) fn has_parked_replay(&self) -> bool {
+        self.store.waiters.has_yielded()
     }
 
     #[cfg(test)]

@@ -27,6 +27,8 @@ const IDLE_STEP_MS: i64 = 500;
 /// The longest time from the end of a full disk until everything works again.
 const OUTAGE_MS_MAX: i64 = 20_000;
 
+pub(super) const PARKED_REPLAY: &str = "fetch that waits for its checks";
+
 pub(super) struct Machine {
     pub(super) sim: Sim,
     pub(super) server: Option<Server<FaultFs<MemFs>, ServerEnd>>,
@@ -138,6 +140,8 @@ impl Machine {
                 if sim.has_slow_disk.get() {
                     broker.force_slow_syncs(Duration::from_millis(80));
                 }
+                // A fetch of old records then takes a turn for each partition.
+                broker.set_replay_turn_bytes(1);
                 let mut server = Server::new(broker, Box::new(sim.clone()), limits);
                 server.shared.http.has_writes = true;
                 server.shared.http.has_schema_writes = true;
@@ -329,6 +333,9 @@ fn run_turn(sim: &Sim, server: &mut Server<FaultFs<MemFs>, ServerEnd>, now: Now)
             }
         }
         server.resume_turn();
+    }
+    if server.broker.has_parked_replay() {
+        sim.sometimes(PARKED_REPLAY, true);
     }
     let has_sent = writes() > before && sim.up.get();
     let cut = sim.disk.borrow_mut().early_power_cut.take_if(|_| has_sent);

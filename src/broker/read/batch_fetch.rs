@@ -9,6 +9,7 @@ use std::time::Duration;
 use slab::Slab;
 
 use super::jumps::Jumps;
+use super::replay::Replay;
 use crate::api::{ConnectionId, FetchPart, FetchSize, PartitionKey};
 use crate::record::Isolation;
 
@@ -119,6 +120,7 @@ pub(super) struct BatchFetch {
     pub(super) bytes: u64,
     /// Whether the request has enough to respond.
     pub(super) is_ready: bool,
+    pub(super) replay: Option<Box<Replay>>,
 }
 
 impl BatchFetch {
@@ -132,6 +134,16 @@ impl BatchFetch {
             changed: Vec::with_capacity(slots),
             bytes: 0,
             is_ready: false,
+            replay: None,
+        }
+    }
+
+    /// Puts the pending slots into the order of the response.
+    #[inline]
+    pub(super) fn sort_pending(&mut self) {
+        if let Some(first) = self.options.first_slot {
+            self.pending
+                .sort_unstable_by_key(|index| index.wrapping_sub(first));
         }
     }
 

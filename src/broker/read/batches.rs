@@ -27,7 +27,7 @@ const MEMORY_BYTES_MAX: u64 = 2 * 1024 * 1024;
 const COPY_BYTES_MAX: u64 = 8 * 1024;
 
 /// A response ends after so many partitions that wait for the disk. Loading more at once would only make them compete for memory and open files.
-const LOADING_MAX: usize = 8;
+pub(super) const LOADING_MAX: usize = 8;
 
 /// One partition of a response.
 #[derive(Debug, Default)]
@@ -119,7 +119,10 @@ impl<F: Fs> Store<F> {
         is_over: bool,
         now: Now,
     ) -> Option<SlotResults> {
-        if !is_over && !self.has_min_bytes(reader, &mut fetch) {
+        if !is_over
+            && (!self.has_min_bytes(reader, &mut fetch)
+                || fetch.replay.is_some() && self.continue_replay(reader, &mut fetch, now))
+        {
             self.waiters.fetches.keep(fetch);
             return None;
         }
@@ -172,7 +175,7 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    fn key_of_part(
+    pub(super) fn key_of_part(
         &self,
         part: &FetchPart,
         last: &mut LastTopic,
@@ -215,7 +218,8 @@ impl<F: Fs> Store<F> {
             };
             slot.is_changed = false;
             let Some(part) = &slot.part else { continue };
-            let gained = self.key_of_part(part, &mut last).ok().and_then(|key| {
+            let (key, offset) = (self.key_of_part(part, &mut last).ok(), part.offset);
+            let gained = key.and_then(|key| {
                 self.waiters
                     .fetches
                     .watch(slot, key, (fetch.connection, index));
@@ -226,6 +230,12 @@ impl<F: Fs> Store<F> {
                 let is_full = fetch.bytes > max_bytes.max(gained) || budget.is_spent();
                 gained > 0 && (is_full || fetch.bytes >= min_bytes)
             });
+            if fetch.is_ready
+                && let Some(log) = key.and_then(|key| self.log(key))
+                && log.needs_check(offset)
+            {
+                fetch.replay = self.plan_replay(reader, fetch);
+            }
         }
         fetch.is_ready
     }
@@ -284,11 +294,7 @@ impl<F: Fs> Store<F> {
     fn read_pending(&mut self, reader: Reader<'_>, fetch: &mut BatchFetch) -> SlotResults {
         let mut room = self.response_room(reader, fetch.options.size.max_bytes);
         let mut last = None;
-        if let Some(first) = fetch.options.first_slot {
-            fetch
-                .pending
-                .sort_unstable_by_key(|index| index.wrapping_sub(first));
-        }
+        fetch.sort_pending();
         let mut results = SmallList::default();
         for &index in &fetch.pending {
             let Some(slot) = fetch.slots.get_mut(index) else {
@@ -427,6 +433,7 @@ fn prepare_next_request(fetch: &mut BatchFetch, results: &SlotResults) {
     }
     fetch.changed.clear();
     (fetch.bytes, fetch.is_ready) = (0, false);
+    fetch.replay = None;
     for served in [false, true] {
         for (index, result) in results {
             let part = result.as_ref().ok();

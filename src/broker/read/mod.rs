@@ -6,6 +6,7 @@ pub(super) mod browse;
 pub(super) mod jumps;
 
 pub(super) mod reader;
+pub(super) mod replay;
 pub(super) mod requests;
 pub(super) mod tail;
 mod tail_requests;

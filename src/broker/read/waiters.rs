@@ -125,6 +125,8 @@ pub(in crate::broker) struct Waiters {
     /// Connections whose read had a transient error or waits for the disk, and when they try again.
     retrying: Vec<ConnectionId>,
     retry_at: Duration,
+    /// Connections that have used up their work for this turn.
+    yielded: Vec<ConnectionId>,
     /// Connections whose READ takes several parts. Only the first proceeds, so that unfinished responses cannot fill the memory.
     pub(super) long_reads: VecDeque<ConnectionId>,
 }
@@ -355,6 +357,25 @@ impl Waiters {
         self.retrying.push(connection);
     }
 
+    /// Wakes a connection in the next turn, if it waits at the end of this one.
+    pub(super) fn wake_next_turn(&mut self, connection: ConnectionId) {
+        self.yielded.push(connection);
+    }
+
+    #[inline]
+    pub(in crate::broker) fn end_turn(&mut self) {
+        if !self.yielded.is_empty() {
+            for connection in std::mem::take(&mut self.yielded) {
+                self.wake_one(connection);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(in crate::broker) fn has_yielded(&self) -> bool {
+        !self.yielded.is_empty()
+    }
+
     /// A topic has more partitions, from these positions on: the tails of all its partitions, found by one that it had, follow them too.
     pub(in crate::broker) fn add_partitions(&mut self, known: PartitionKey, more: &[Position]) {
         let mut last = None;
@@ -467,7 +488,11 @@ impl Waiters {
 
     /// When [`Waiters::next_ready`] names somebody at the latest; zero for at once.
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
-        if self.ready.is_empty() && self.woken.is_empty() && self.begun.is_none() {
+        if self.ready.is_empty()
+            && self.yielded.is_empty()
+            && self.woken.is_empty()
+            && self.begun.is_none()
+        {
             let retry = (!self.retrying.is_empty()).then_some(self.retry_at);
             let deadline = self.deadlines.first().map(|&(deadline, _)| deadline);
             earliest(&[deadline, retry])

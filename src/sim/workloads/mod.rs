@@ -9,6 +9,7 @@ mod health;
 mod membership;
 mod migration;
 mod queue;
+mod replay;
 #[cfg(feature = "schemas")]
 mod restore;
 mod rollback;

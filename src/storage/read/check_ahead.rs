@@ -6,11 +6,13 @@
 use std::ops::Range;
 
 use super::check::CHECK_BYTES_MAX;
+use crate::format::Layout;
 use crate::fs::{Fs, ReadAt};
 use crate::storage::log::Log;
 use crate::storage::log::trust::CheckAhead;
-use crate::storage::segment::lookup::Look;
+use crate::storage::segment::lookup::{Located, Look};
 use crate::storage::segment::walk::Walk;
+use crate::work::Budget;
 
 /// What one turn checks. A shorter range is left to its read.
 const SLICE_BYTES: u64 = 256 << 10;
@@ -29,6 +31,11 @@ impl<F: Fs> Log<F> {
         {
             return;
         }
+        self.add_check_ahead(base, bytes, offset);
+    }
+
+    /// Returns the index of the new check.
+    fn add_check_ahead(&mut self, base: i64, bytes: Range<u64>, offset: i64) -> usize {
         if self.trust.ahead.len() == READERS_MAX {
             self.trust.ahead.remove(0);
         }
@@ -39,6 +46,71 @@ impl<F: Fs> Log<F> {
             stop: bytes.end.min(bytes.start + CHECK_BYTES_MAX),
             planned_ms: self.context.turn_ms.get(),
         });
+        self.trust.ahead.len() - 1
+    }
+
+    /// Whether a read from this offset checks its records.
+    #[inline]
+    pub(crate) fn needs_check(&self, offset: i64) -> bool {
+        offset < self.trusted_from()
+    }
+
+    /// Whether [`Log::check_before_read`] can save a read of batches any work.
+    pub(crate) fn can_check_before_read(&self) -> bool {
+        self.active.layout == Layout::V3 && !self.health.is_damaged
+    }
+
+    /// Checks the range of a read of batches, at least one slice of it. Returns the intact bytes,
+    /// or `None` if the budget ended first. Errors are left to the read.
+    pub(crate) fn check_before_read(
+        &mut self,
+        offset: i64,
+        max_bytes: u64,
+        budget: Budget,
+    ) -> Option<u64> {
+        let Some(index) = self.check_ahead_of(offset, max_bytes) else {
+            return Some(0);
+        };
+        let mut may_continue = true;
+        loop {
+            let ahead = self.trust.ahead.get(index)?;
+            if !ahead.is_pending() {
+                return Some(ahead.bytes.end - ahead.bytes.start);
+            }
+            if !may_continue {
+                return None;
+            }
+            self.check_slice(index);
+            may_continue = !budget.is_spent();
+        }
+    }
+
+    /// The index of the check for this read, which is added or extended as needed.
+    fn check_ahead_of(&mut self, offset: i64, max_bytes: u64) -> Option<usize> {
+        self.check_range(offset).ok()?;
+        let base = self.floor_base(offset);
+        let lookup = self.with_view(base, |view, window| {
+            // The check itself compares the first batch's checksum.
+            let look = Look::Whole { trusted_from: 0 };
+            let (located, _) = view.locate(window, offset.max(base), look)?;
+            Ok((located, view.bounds.layout, view.limit))
+        });
+        let Ok((Located::Found(first), Layout::V3, limit)) = lookup else {
+            return None;
+        };
+        let stop = limit.min(first.position + max_bytes.min(CHECK_BYTES_MAX));
+        let now_ms = self.context.turn_ms.get();
+        self.trust.ahead.retain(|ahead| is_current(ahead, now_ms));
+        let Some(index) = self.check_ahead_at(base, first.position) else {
+            return Some(self.add_check_ahead(base, first.position..stop, first.head.first_offset));
+        };
+        self.trust.ahead.get_mut(index)?.stop = stop;
+        Some(index)
+    }
+
+    fn check_ahead_at(&self, base: i64, position: u64) -> Option<usize> {
+        let is_there = |ahead: &CheckAhead| (ahead.base, ahead.bytes.start) == (base, position);
+        self.trust.ahead.iter().position(is_there)
     }
 
     /// Whether [`Log::check_ahead`] has work.
@@ -49,9 +121,12 @@ impl<F: Fs> Log<F> {
 
     /// Checks one slice. Whatever is damaged or not in memory is left to the read.
     pub(crate) fn check_ahead(&mut self) {
-        let Some(index) = self.trust.ahead.iter().position(CheckAhead::is_pending) else {
-            return;
-        };
+        if let Some(index) = self.trust.ahead.iter().position(CheckAhead::is_pending) {
+            self.check_slice(index);
+        }
+    }
+
+    fn check_slice(&mut self, index: usize) {
         let mut ahead = self.trust.ahead.remove(index);
         let stop = ahead.stop.min(ahead.bytes.end + SLICE_BYTES);
         let passed = self.with_log_view(ahead.base, |log, view, window| {
@@ -84,7 +159,7 @@ impl<F: Fs> Log<F> {
     fn is_usable(&self, ahead: &CheckAhead) -> bool {
         !ahead.bytes.is_empty()
             && !self.health.is_damaged
-            && self.context.turn_ms.get().abs_diff(ahead.planned_ms) < VALID_MS
+            && is_current(ahead, self.context.turn_ms.get())
     }
 
     /// As [`Log::as_stored`], for a lookup of `offset` whose entry may have been checked ahead.
@@ -103,10 +178,13 @@ impl<F: Fs> Log<F> {
 
     /// The position and offset up to which the entries from `position` on were checked ahead.
     pub(super) fn take_checked_ahead(&mut self, base: i64, position: u64) -> Option<(u64, i64)> {
-        let is_own = |ahead: &CheckAhead| (ahead.base, ahead.bytes.start) == (base, position);
-        let index = self.trust.ahead.iter().position(is_own)?;
+        let index = self.check_ahead_at(base, position)?;
         let ahead = self.trust.ahead.remove(index);
         self.is_usable(&ahead)
             .then_some((ahead.bytes.end, ahead.offsets.end))
     }
+}
+
+fn is_current(ahead: &CheckAhead, now_ms: u64) -> bool {
+    now_ms.abs_diff(ahead.planned_ms) < VALID_MS
 }

@@ -20,6 +20,7 @@ mod logins;
 mod memory;
 mod old_errors;
 mod reads;
+mod replay;
 mod slow_disk;
 mod total_limit;
 mod transactions;

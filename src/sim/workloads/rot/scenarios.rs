@@ -11,7 +11,7 @@ use crate::fs::{File, Fs, OpenMode};
 use crate::protocol::wire::ErrorCode;
 use crate::record::Record;
 use crate::sim::connection::{Error, Result, numbers};
-use crate::sim::machine::Machine;
+use crate::sim::machine::{Machine, PARKED_REPLAY};
 use crate::sim::world::{Crash, Sim};
 
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -252,6 +252,35 @@ fn a_fetch_at_damage_waits_unless_another_partition_gets_records() {
         assert!(results[0].as_ref().is_ok_and(|bytes| !bytes.is_empty()));
         assert!(sim.time() < began + 9000);
     });
+}
+
+#[test]
+fn a_fetch_that_waits_for_its_checks_ends_before_damage() {
+    // The offset, length, epoch, magic and value, in the first slice and in later ones.
+    for (batch, at) in [
+        (2, 7),
+        (7, 11),
+        (8, 12),
+        (13, 16),
+        (14, VALUE_AT),
+        (0, VALUE_AT),
+    ] {
+        let mut scene = Scene::new(20, 30_000);
+        scene.wait(60_000);
+        scene.flip(batch, at);
+        let result = run(&mut scene.machine, async |client| {
+            readers::fetch(client, &[("t", 0)], 1 << 20, 500)
+                .await
+                .remove(0)
+        });
+        if batch == 0 {
+            assert_eq!(result, CORRUPT);
+        } else {
+            assert_eq!(result.unwrap().len(), batch * scene.batch_bytes);
+        }
+        let has_waited = scene.sim.report.borrow().events.contains_key(PARKED_REPLAY);
+        assert_eq!(has_waited, batch > 8);
+    }
 }
 
 #[test]
