@@ -98,7 +98,7 @@ pub const MAX_FETCH_BYTES: Limit = Limit {
     min: 1,
     max: 1 << 30,
     is_bytes: true,
-    help: "Maximum bytes of one READ, FETCH or Kafka Fetch; one record or batch is sent whole, however large",
+    help: "Maximum bytes of one READ, FETCH or Kafka Fetch; one record or batch is sent whole, however large; without this flag, a Kafka Fetch gets up to 55 MiB",
 };
 
 /// Bytes of the payload of one BATCH.

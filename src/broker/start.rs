@@ -84,6 +84,7 @@ impl<F: Fs> Broker<F> {
             write_failures: super::health::WriteFailures::default(),
             ownership: Ownership::default(),
             reserves_schemas: false,
+            kafka_fetch_bytes_max: settings.max_fetch_bytes,
             settings,
             data_dir,
             context: Rc::clone(&context),

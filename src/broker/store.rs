@@ -28,6 +28,8 @@ use crate::storage::{Log, LogContext};
 pub(super) struct Store<F: Fs> {
     pub(super) fs: F,
     pub(super) settings: Settings,
+    /// The most bytes of records in a response to Kafka's Fetch.
+    pub(super) kafka_fetch_bytes_max: u64,
     pub(super) context: Rc<LogContext<F>>,
     /// The values of `--config`.
     pub(super) defaults: Overrides,

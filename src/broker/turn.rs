@@ -26,6 +26,10 @@ impl<F: Fs> Broker<F> {
         self.store.check_ahead();
     }
 
+    pub(crate) fn set_kafka_fetch_bytes_max(&mut self, bytes: u64) {
+        self.store.kafka_fetch_bytes_max = bytes;
+    }
+
     /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
     /// turn, appends or not.
     pub fn flush(&mut self, clock: &dyn Clock) {

@@ -132,6 +132,9 @@ impl<F: Fs> EventLoop<F> {
         if let Some(bytes) = options.max_memory_bytes {
             self = self.max_memory_bytes(bytes);
         }
+        if let Some(bytes) = options.kafka_fetch_bytes_max {
+            self.server.broker.set_kafka_fetch_bytes_max(bytes);
+        }
         self.server.tls = options.tls;
         self.server.max_connections_per_ip = options.max_connections_per_ip;
         self.server

@@ -24,6 +24,8 @@ pub(crate) struct ServerOptions {
     pub(crate) max_connections_per_ip: Option<u32>,
     /// `None` for the default.
     pub(crate) max_memory_bytes: Option<u64>,
+    /// Replaces `max_fetch_bytes` for Kafka's Fetch.
+    pub(crate) kafka_fetch_bytes_max: Option<u64>,
     /// Accepts Kafka requests that exceed their share of that memory, one at a time.
     pub(crate) allows_requests_over_budget: bool,
     pub(crate) http: HttpSettings,

@@ -446,3 +446,32 @@ fn a_refusal_by_topic_id_logs_the_command_that_ends_it() {
         assert_eq!(refusals.next(), None);
     }
 }
+
+#[test]
+fn a_fetch_gets_55_mib_unless_the_flag_is_given() {
+    let put = format!("PUT t {}", "v".repeat(60_000));
+    for (flags, limit) in [
+        (&[][..], 55 << 20),
+        (&["--max-fetch-bytes=16MiB"], 16 << 20),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let flags = [
+            flags,
+            &["--fsync=never", "--config=log.verify.enable=false"],
+        ]
+        .concat();
+        let server = crate::harness::Server::start(&dir.path().join("data"), &flags);
+        let mut writer = server.client();
+        writer.ask("CREATE t record.version=3 segment.bytes=100000000");
+        for _ in 0..limit / 59_000 {
+            assert!(writer.ask(&put).starts_with("OK"));
+        }
+        let sizes = [-1, 0, 1, i32::MAX].map(i32::to_be_bytes).concat();
+        let partition = [&[0; 12][..], &i32::MAX.to_be_bytes()].concat();
+        let topic = [string("t"), one(&partition)].concat();
+        let mut client = Client(TcpStream::connect(server.addr).unwrap());
+        client.send(FETCH, 4, &[sizes, vec![0], one(&topic)].concat());
+        let size = client.receive().len();
+        assert!((limit - 61_000..limit).contains(&size), "{size}");
+    }
+}

@@ -196,6 +196,7 @@ fn start(launch: &Launch, matches: &ArgMatches, command: &[OsString]) -> Result<
     }
     let mut extras = serve::Extras {
         has_default_listen: plan.flag("listen").is_empty(),
+        has_default_fetch_bytes: plan.flag("max-fetch-bytes").is_empty(),
         has_fitted_memory: plan.rank("max-memory-bytes") == Some(Rank::Image),
         temporary_faults: is_temporary.then(|| launch.faults.clone()),
         ..serve::Extras::default()
