@@ -78,6 +78,7 @@ use read::reader::Reader;
 use store::Store;
 pub(crate) use write::deferred::Deferral;
 pub(crate) use write::record_check::RecordCheck;
+pub(crate) use write::route::RunKeys;
 
 pub(crate) use crate::storage::Prefetch;
 pub(crate) use caller::Survey;

@@ -5,6 +5,8 @@
 
 use crate::api::Batch;
 use crate::murmur2;
+use crate::record::PlainRecord;
+use crate::work;
 
 /// A run is over after so many records ...
 const RUN_RECORDS: u64 = 1_000;
@@ -46,6 +48,14 @@ impl Sticky {
     pub(super) fn count(&mut self, records: u64, bytes: u64) {
         self.records += records;
         self.bytes += bytes;
+    }
+
+    /// Counts a record that follows another without being routed. It is charged the same work,
+    /// because the end of the turn decides where the partition changes.
+    #[inline]
+    pub(super) fn count_following(&mut self, record: &PlainRecord<'_>) {
+        work::charge(work::APPEND);
+        self.count(1, record.value.map_or(0, <[u8]>::len) as u64);
     }
 }
 

@@ -20,7 +20,7 @@ use crate::api::{
 };
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::read::reader::Reader;
-use crate::broker::{Broker, FetchOptions, Outcome, Resumed, SlotResults, Ticket};
+use crate::broker::{Broker, FetchOptions, Outcome, Resumed, RunKeys, SlotResults, Ticket};
 use crate::fs::Fs;
 use crate::record::{Isolation, PlainRecord, StoredRecord};
 use crate::storage::data_dir::TopicUuid;
@@ -128,7 +128,9 @@ impl<F: Fs> Broker<F> {
         more: impl Iterator<Item = PlainRecord<'p>>,
         now: Now,
     ) -> (Option<Run>, Option<ApiError>) {
-        let (run, error) = self.coordinator().append_many(target, first, more, now);
+        let (run, error) = self
+            .coordinator()
+            .append_many(target, first, more, RunKeys::Any, now);
         (run, error.map(Into::into))
     }
 

@@ -12,7 +12,7 @@ use crate::api::{
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
 use crate::broker::read::reader::PREFETCH_POLL;
-use crate::broker::{Broker, FetchOptions, ProduceOptions, RecordCheck, SlotResults};
+use crate::broker::{Broker, FetchOptions, ProduceOptions, RecordCheck, RunKeys, SlotResults};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, StoredRecord};
 use crate::storage::Prefetch;
@@ -30,10 +30,13 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
         first: &Payload<'p>,
         more: impl Iterator<Item = PlainRecord<'p>>,
+        keys: RunKeys,
     ) -> (Option<Run>, Option<RequestError>) {
         let now = self.now();
         match self.authorize_append(target.topic) {
-            Ok(broker) => broker.coordinator().append_many(target, first, more, now),
+            Ok(broker) => broker
+                .coordinator()
+                .append_many(target, first, more, keys, now),
             Err(error) => (None, Some(error)),
         }
     }

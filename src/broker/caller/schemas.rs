@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use crate::api::{Browsed, ErrorCode, RequestError, Run, Stretch, Target};
 use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
+use crate::broker::RunKeys;
 use crate::broker::configs::SchemaRules;
 use crate::broker::errors;
 use crate::broker::partition::Partition;
@@ -144,7 +145,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.authorize_change(operation, resource)?;
         match broker
             .coordinator()
-            .append_many(TARGET, &first.into(), records, now)
+            .append_many(TARGET, &first.into(), records, RunKeys::Any, now)
         {
             (_, Some(error)) => Err(error),
             (run, None) => Ok(run.inspect(|_| self.audit(audit_line))),

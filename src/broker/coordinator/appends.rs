@@ -8,7 +8,7 @@ use crate::api::{
 use crate::broker::errors;
 use crate::broker::write::batches::{RECORD_VERSION, announced};
 use crate::broker::write::record_check::RecordCheck;
-use crate::broker::write::route::Route;
+use crate::broker::write::route::{Route, RunKeys};
 use crate::format::Layout;
 use crate::format::batch::{BatchHead, message_set, set_transactional};
 use crate::format::compression::Codec;
@@ -40,27 +40,28 @@ impl<F: Fs> Coordinator<'_, F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, RequestError> {
-        let (run, error) = self.append_many(target, payload, std::iter::empty(), now);
+        let (run, error) = self.append_many(target, payload, std::iter::empty(), RunKeys::Any, now);
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
 
     /// Appends a payload and, one after the other, more records to the same target; the fate of the run is known after
     /// `Broker::flush`. Returns the run of what was appended, and why the one behind it was refused: of that nothing is stored, and no more
     /// is taken from the iterator. Only the first payload is appended if it is
-    /// a batch, or if the request names no partition.
+    /// a batch, or if keys may choose different partitions.
     #[inline]
     pub(in crate::broker) fn append_many<'p>(
         &mut self,
         target: Target<'_>,
         first: &Payload<'p>,
         more: impl Iterator<Item = PlainRecord<'p>>,
+        keys: RunKeys,
         now: Now,
     ) -> (Option<Run>, Option<RequestError>) {
         let route = self.route(target, first, now);
         let prepared =
             route.and_then(|route| self.store.add_append(route.key, now).map(|()| route));
         let (run, error) = match prepared {
-            Ok(route) => self.store.append_run(route, first, more, now),
+            Ok(route) => self.store.append_run(route, first, more, keys, now),
             Err(error) => (None, Some(error)),
         };
         self.store.stats.errors += u64::from(error.is_some());

@@ -7,7 +7,7 @@ use crate::record::{PlainRecord, Record};
 use crate::storage::Error;
 use crate::storage::data_dir::DataDir;
 
-use super::route::Route;
+use super::route::{Route, RunKeys};
 use crate::broker::errors;
 
 impl<F: Fs> Store<F> {
@@ -24,7 +24,13 @@ impl<F: Fs> Store<F> {
         }
         self.check_owner(now)?;
         self.add_to_flush(key)?;
-        let (run, error) = self.append_run(Route::fixed(key, 0), payload, std::iter::empty(), now);
+        let (run, error) = self.append_run(
+            Route::fixed(key, 0),
+            payload,
+            std::iter::empty(),
+            RunKeys::Any,
+            now,
+        );
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
 
@@ -35,6 +41,7 @@ impl<F: Fs> Store<F> {
         route: Route,
         first: &Payload<'p>,
         more: impl Iterator<Item = PlainRecord<'p>>,
+        keys: RunKeys,
         now: Now,
     ) -> (Option<Run>, Option<RequestError>) {
         let Some(partition) = self.partitions.get_mut(route.key) else {
@@ -71,7 +78,16 @@ impl<F: Fs> Store<F> {
             }
         };
         let first_offset = partition.log.log_end_offset();
-        let (count, refused) = if route.is_fixed {
+        let (count, refused) = if route.is_fixed || keys == RunKeys::Absent {
+            let mut topic = self
+                .topics
+                .get_mut(partition.topic)
+                .filter(|_| !route.is_fixed);
+            let more = more.inspect(|record| {
+                if let Some(topic) = &mut topic {
+                    topic.sticky.count_following(record);
+                }
+            });
             let more = more.map(|PlainRecord { key, value }| Record {
                 timestamp: now.wall_ms,
                 key,

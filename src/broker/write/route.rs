@@ -29,6 +29,14 @@ pub(in crate::broker) struct Route {
     pub(in crate::broker) is_fixed: bool,
 }
 
+/// What the caller knows about the keys of a run of records, including the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunKeys {
+    Any,
+    /// No record has one, so all go to the same partition within a turn.
+    Absent,
+}
+
 impl Route {
     /// The route to a partition that the request names.
     pub(in crate::broker) fn fixed(key: PartitionKey, number: u32) -> Self {

@@ -3,7 +3,7 @@
 use std::task::Poll;
 
 use crate::api::{Payload, RequestError, Run, Target, outcome};
-use crate::broker::{ClientSettings, Ticket};
+use crate::broker::{ClientSettings, RunKeys, Ticket};
 use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
 use crate::session::request::{Event, Pending};
@@ -51,9 +51,16 @@ pub(super) fn append<F: Fs>(
         // Each of the following appends needs its own validation.
         room = 0;
     }
+    let keys = match (first, target.partition) {
+        (Payload::Record { key: None, .. }, None) if !client.in_transaction => RunKeys::Absent,
+        _ => RunKeys::Any,
+    };
     let more = std::iter::from_fn(|| {
         room = room.checked_sub(1).filter(|_| !work.is_spent())?;
         let (record, used) = client.codec.again(input, input.get(context.size..)?)?;
+        if keys == RunKeys::Absent && record.key.is_some() {
+            return None;
+        }
         context.size += used;
         context.responses += 1;
         Some(record)
@@ -66,7 +73,7 @@ pub(super) fn append<F: Fs>(
             Err(error) => (None, Some(error)),
         }
     } else {
-        caller.append_many(target, first, more)
+        caller.append_many(target, first, more, keys)
     };
     let step = await_flush(&client.unflushed);
     match (run, client.unflushed.last_mut()) {

@@ -15,6 +15,7 @@ mod cold_reads;
 mod deleted_files;
 mod fetch;
 mod http_writes;
+mod keyless;
 mod listings;
 mod logins;
 mod memory;

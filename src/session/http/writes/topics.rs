@@ -8,7 +8,7 @@ use std::task::Poll;
 use serde::Deserialize;
 
 use crate::api::{Payload, Request, Response, Target};
-use crate::broker::{ClientSettings, Outcome, Preview, Resumed};
+use crate::broker::{ClientSettings, Outcome, Preview, Resumed, RunKeys};
 use crate::format::header_block;
 use crate::fs::Fs;
 use crate::protocol::json_record::JsonRecord;
@@ -157,7 +157,7 @@ pub(super) fn append<F: Fs>(
         Poll::Ready(validated) => validated.unwrap_or(Ok(()))?,
         Poll::Pending => return Ok(Step::Retry(Event::NextTurn)),
     }
-    let run = match caller.append_many(target, &payload, empty()) {
+    let run = match caller.append_many(target, &payload, empty(), RunKeys::Any) {
         (_, Some(error)) => return Err(error.into()),
         (run, None) => run.ok_or_else(not_stored)?,
     };
