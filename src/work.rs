@@ -10,8 +10,8 @@ use std::cell::Cell;
 
 /// Handling one element of a request, or one record.
 pub(crate) const ITEM: usize = 64;
-/// An append of the line protocol, unless it continues a run to a fixed partition.
-pub(crate) const APPEND: usize = 4 * ITEM;
+/// Decoding a line request, unless it continues a run to a fixed partition.
+pub(crate) const LINE: usize = 4 * ITEM;
 /// A small request, or a read or write system call without its bytes.
 pub(crate) const CALL: usize = 2 * 1024;
 /// Opening, listing, renaming or removing a file.

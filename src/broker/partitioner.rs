@@ -49,14 +49,21 @@ impl Sticky {
         self.records += records;
         self.bytes += bytes;
     }
+}
 
-    /// Counts a record that follows another without being routed. It is charged the same work,
-    /// because the end of the turn decides where the partition changes.
-    #[inline]
-    pub(super) fn count_following(&mut self, record: &PlainRecord<'_>) {
-        work::charge(work::APPEND);
-        self.count(1, record.value.map_or(0, <[u8]>::len) as u64);
-    }
+/// Counts the records that follow another into the sticky partition, without being routed. They
+/// are charged as single requests, because the end of the turn decides where the partition changes.
+#[inline]
+pub(super) fn count_following<'p>(
+    records: impl Iterator<Item = PlainRecord<'p>>,
+    mut sticky: Option<&mut Sticky>,
+) -> impl Iterator<Item = PlainRecord<'p>> {
+    records.inspect(move |record| {
+        if let Some(sticky) = &mut sticky {
+            work::charge(work::LINE);
+            sticky.count(1, record.value.map_or(0, <[u8]>::len) as u64);
+        }
+    })
 }
 
 /// The partition that all keys of a batch belong to.

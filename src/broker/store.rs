@@ -28,8 +28,6 @@ use crate::storage::{Log, LogContext};
 pub(super) struct Store<F: Fs> {
     pub(super) fs: F,
     pub(super) settings: Settings,
-    /// The most bytes of records in a response to Kafka's Fetch.
-    pub(super) kafka_fetch_bytes_max: u64,
     pub(super) context: Rc<LogContext<F>>,
     /// The values of `--config`.
     pub(super) defaults: Overrides,
@@ -54,10 +52,7 @@ pub(super) struct Store<F: Fs> {
     pub(super) waiters: Waiters,
     pub(super) retention: Retention,
     pub(super) scrub: super::upkeep::scrub::Scrub,
-    /// Partitions with records to check ahead of a reader.
-    pub(super) checks_ahead: VecDeque<PartitionKey>,
-    /// What a fetch of old records checks in one turn. The simulation lowers it.
-    pub(super) replay_turn_bytes: usize,
+    pub(super) reads: super::read::state::ReadState,
     pub(super) cleaner: Cleaner<F>,
     pub(super) backup: super::upkeep::backup::Backup,
     /// Whether this is the first start on a backup, and it is not complete.

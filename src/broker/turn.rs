@@ -18,7 +18,7 @@ const FORGOTTEN_PER_FLUSH: usize = 1000;
 impl<F: Fs> Broker<F> {
     #[inline]
     pub(crate) fn wants_check_ahead(&self) -> bool {
-        !self.store.checks_ahead.is_empty()
+        !self.store.reads.checks_ahead.is_empty()
     }
 
     /// Runs one slice. The loop calls it when no input or output is waiting.
@@ -27,7 +27,7 @@ impl<F: Fs> Broker<F> {
     }
 
     pub(crate) fn set_kafka_fetch_bytes_max(&mut self, bytes: u64) {
-        self.store.kafka_fetch_bytes_max = bytes;
+        self.store.reads.kafka_fetch_bytes_max = bytes;
     }
 
     /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
@@ -389,7 +389,7 @@ impl<F: Fs> Broker<F> {
 
     #[cfg(test)]
     pub(crate) fn set_replay_turn_bytes(&mut self, bytes: usize) {
-        self.store.replay_turn_bytes = bytes;
+        self.store.reads.replay_turn_bytes = bytes;
     }
 
     /// Whether a fetch continues its checks in the next turn.

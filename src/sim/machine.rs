@@ -134,14 +134,7 @@ impl Machine {
         match Broker::open(self.fs.clone(), settings, &sim, || Ok(())) {
             _ if !sim.up.get() => {}
             Ok(mut broker) => {
-                if let Some(bytes) = self.journal_bytes {
-                    broker.use_small_journal(bytes);
-                }
-                if sim.has_slow_disk.get() {
-                    broker.force_slow_syncs(Duration::from_millis(80));
-                }
-                // A fetch of old records then takes a turn for each partition.
-                broker.set_replay_turn_bytes(1);
+                self.configure(&mut broker);
                 let mut server = Server::new(broker, Box::new(sim.clone()), limits);
                 server.shared.http.has_writes = true;
                 server.shared.http.has_schema_writes = true;
@@ -168,6 +161,17 @@ impl Machine {
                 sim.crash(Crash::Kill);
             }
         }
+    }
+
+    fn configure(&self, broker: &mut Broker<FaultFs<MemFs>>) {
+        if let Some(bytes) = self.journal_bytes {
+            broker.use_small_journal(bytes);
+        }
+        if self.sim.has_slow_disk.get() {
+            broker.force_slow_syncs(Duration::from_millis(80));
+        }
+        // A fetch of old records then takes a turn for each partition.
+        broker.set_replay_turn_bytes(1);
     }
 
     /// Runs a turn if poll would return now, so that a lost wakeup leaves a client stuck.

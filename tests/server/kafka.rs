@@ -469,7 +469,7 @@ fn a_fetch_gets_55_mib_unless_the_flag_is_given() {
         let sizes = [-1, 0, 1, i32::MAX].map(i32::to_be_bytes).concat();
         let partition = [&[0; 12][..], &i32::MAX.to_be_bytes()].concat();
         let topic = [string("t"), one(&partition)].concat();
-        let mut client = Client(TcpStream::connect(server.addr).unwrap());
+        let mut client = Client(TcpStream::connect(server.address).unwrap());
         client.send(FETCH, 4, &[sizes, vec![0], one(&topic)].concat());
         let size = client.receive().len();
         assert!((limit - 61_000..limit).contains(&size), "{size}");

@@ -71,7 +71,7 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Option<SlotResults> {
         self.last_heard = now.mono;
-        options.size.max_bytes = options.size.max_bytes.min(self.kafka_fetch_bytes_max);
+        options.size.max_bytes = options.size.max_bytes.min(self.reads.kafka_fetch_bytes_max);
         let fetches = &mut self.waiters.fetches;
         let session = fetches.take(reader.connection);
         let mut fetch = session.unwrap_or_else(|| {

@@ -6,8 +6,9 @@ pub(super) mod browse;
 pub(super) mod jumps;
 
 pub(super) mod reader;
-pub(super) mod replay;
+mod replay;
 pub(super) mod requests;
+pub(super) mod state;
 pub(super) mod tail;
 mod tail_requests;
 pub(super) mod waiters;

@@ -16,9 +16,6 @@ use crate::fs::Fs;
 use crate::storage::Prefetch;
 use crate::work::Budget;
 
-/// What one fetch checks in one turn. A smaller fetch does not wait.
-pub(in crate::broker) const TURN_BYTES: usize = 1 << 20;
-
 /// The longest wait, from the arrival of the request.
 const WAIT_MAX: Duration = Duration::from_millis(30);
 
@@ -79,7 +76,7 @@ impl<F: Fs> Store<F> {
         }
         let wanted = unchecked.iter().map(|read| read.max_bytes).sum();
         let room = reader.within_quota(fetch.options.size.max_bytes.min(wanted));
-        (room > self.replay_turn_bytes as u64).then(|| Box::new(Replay { unchecked, room }))
+        (room > self.reads.replay_turn_bytes as u64).then(|| Box::new(Replay { unchecked, room }))
     }
 
     /// Runs this turn's checks. Returns whether the fetch waits for more; it is then woken again.
@@ -95,7 +92,7 @@ impl<F: Fs> Store<F> {
             return false;
         };
         // Each byte is charged for its read and for its checksum.
-        let budget = Budget::new(2 * self.replay_turn_bytes);
+        let budget = Budget::new(2 * self.reads.replay_turn_bytes);
         // The partitions that wait for the disk stay at the front.
         let mut loading = 0;
         while replay.room > 0

@@ -9,18 +9,18 @@ const QUEUED_MAX: usize = 256;
 
 impl<F: Fs> Store<F> {
     pub(in crate::broker) fn queue_check_ahead(&mut self, key: PartitionKey) {
-        if self.checks_ahead.len() < QUEUED_MAX && !self.checks_ahead.contains(&key) {
-            self.checks_ahead.push_back(key);
+        if self.reads.checks_ahead.len() < QUEUED_MAX && !self.reads.checks_ahead.contains(&key) {
+            self.reads.checks_ahead.push_back(key);
         }
     }
 
     pub(in crate::broker) fn check_ahead(&mut self) {
-        if let Some(key) = self.checks_ahead.pop_front()
+        if let Some(key) = self.reads.checks_ahead.pop_front()
             && let Some(partition) = self.partitions.get_mut(key)
         {
             partition.log.check_ahead();
             if partition.log.wants_check_ahead() {
-                self.checks_ahead.push_front(key);
+                self.reads.checks_ahead.push_front(key);
             }
         }
     }

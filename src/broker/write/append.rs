@@ -9,6 +9,7 @@ use crate::storage::data_dir::DataDir;
 
 use super::route::{Route, RunKeys};
 use crate::broker::errors;
+use crate::broker::partitioner::count_following;
 
 impl<F: Fs> Store<F> {
     /// Appends to the partition of an internal topic. `--min-free-bytes` and the spare file do not apply: consumers must be able to
@@ -79,15 +80,8 @@ impl<F: Fs> Store<F> {
         };
         let first_offset = partition.log.log_end_offset();
         let (count, refused) = if route.is_fixed || keys == RunKeys::Absent {
-            let mut topic = self
-                .topics
-                .get_mut(partition.topic)
-                .filter(|_| !route.is_fixed);
-            let more = more.inspect(|record| {
-                if let Some(topic) = &mut topic {
-                    topic.sticky.count_following(record);
-                }
-            });
+            let topic = (!route.is_fixed).then(|| self.topics.get_mut(partition.topic));
+            let more = count_following(more, topic.flatten().map(|topic| &mut topic.sticky));
             let more = more.map(|PlainRecord { key, value }| Record {
                 timestamp: now.wall_ms,
                 key,

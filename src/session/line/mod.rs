@@ -138,7 +138,7 @@ impl Protocol for Client {
         caller: &mut Caller<'_, F>,
         _: &Shared,
     ) -> Option<Decoded<'a, Self>> {
-        work::charge(work::APPEND);
+        work::charge(work::LINE);
         let (request, size) = match self.codec.parse(input) {
             Parsed::NeedMore => return None,
             Parsed::Request { request, used } => (Line::Request(request), used),

@@ -126,12 +126,9 @@ async fn read_once(
     let max_bytes = client.sim.pick(&[1, 700, 1 << 20, 1 << 20]);
     match protocol {
         Protocol::Kafka => {
-            // Only a fetch that may wait checks its records before the read.
             let max_wait_ms = client.sim.pick(&[0, 20]);
-            let bytes = fetch(client, &[(topic, offset)], max_bytes, max_wait_ms)
-                .await
-                .remove(0)?;
-            return Ok(got.add_entries(&bytes, offset));
+            let mut results = fetch(client, &[(topic, offset)], max_bytes, max_wait_ms).await;
+            return Ok(got.add_entries(&results.remove(0)?, offset));
         }
         Protocol::KafkaCommitted => {
             let (records, next, _) = fetch_committed(client, (topic, 0), offset, max_bytes).await?;
