@@ -5,14 +5,17 @@ import contextlib
 import itertools
 import json
 import os
+import socket
 import statistics
 import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
+import history
 import jit
 import peers
 import processes
@@ -37,7 +40,12 @@ WORKLOADS = {
     "quiet": Workload(1_000, 1, 4, 200, "none", 0),
     "table": Workload(6, 1, 1, 100_000, "zstd", 20, "compact"),
 }
+BULK = history.Shape(1, 500, 8_000, 100)
+REPLAYED = {"16 kB": history.Shape(24, 512, 50, 300), "one record": history.Shape(24, 8_480, 1, 300)}
+ROUND_TRIPS_MS = (("memory", 0), ("memory", 20), ("disk", 20))
 CHECKED_AFTER_SECONDS = 60
+# For so long after a read, mini-broker assumes that its records are still in memory.
+RESIDENT_SECONDS = 1
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 NAMES = ("start", *WORKLOADS, "busy-disk", "bulk", "replay", *(f"codec-{codec}" for codec in CODECS))
 
@@ -67,14 +75,43 @@ def appending(directory: str, size: int, interval: float, syncs: bool) -> Iterat
         thread.join()
 
 
+class Replay:
+    """One row of `replay`, summed over its passes."""
+
+    def __init__(self, batches: str, source: str, round_trip_ms: int, topic: str) -> None:
+        self.name = f"{batches}, {source}, {round_trip_ms} ms"
+        self.shape, self.source, self.round_trip_ms, self.topic = REPLAYED[batches], source, round_trip_ms, topic
+        self.seconds = self.cpu_seconds = self.last_end = 0.0
+        self.fetches: list[int] = []
+
+    def run_pass(self, peer: peers.Kafka, connection: socket.socket) -> None:
+        if self.source == "disk":
+            history.evict(Path(peer.directory, "data"), self.topic)
+            time.sleep(max(0, self.last_end + RESIDENT_SECONDS - time.monotonic()))
+        cpu, began = processes.cpu_seconds(peer.process.pid), time.monotonic()
+        self.fetches.append(history.replay(connection, self.topic, self.shape, self.round_trip_ms))
+        self.last_end = time.monotonic()
+        self.seconds += self.last_end - began
+        self.cpu_seconds += processes.cpu_seconds(peer.process.pid) - cpu
+
+    def figures(self) -> Result:
+        gigabytes = len(self.fetches) * self.shape.total_bytes / 1e9
+        return {
+            f"{self.name}: GB/s": gigabytes / self.seconds,
+            f"{self.name}: fetches": statistics.median(self.fetches),
+            f"{self.name}: CPU, s/GB": self.cpu_seconds / gigabytes,
+        }
+
+
 class Subject:
-    """A running broker. Every measurement uses a new topic."""
+    """A running broker. Every measurement but `replay` uses a new topic."""
 
     def __init__(self, peer: peers.Kafka, durability: str, seconds: int) -> None:
         self.peer, self.durability, self.seconds = peer, durability, seconds
         self.numbers = itertools.count()
         self.directory = str(peer.directory)
         self.raw = os.path.join(self.directory, "client.log")
+        self.old_topics: dict[tuple[history.Shape, str], str] = {}
 
     @contextlib.contextmanager
     def topic(self, partitions: int, cleanup_policy: str = "delete") -> Iterator[str]:
@@ -116,19 +153,43 @@ class Subject:
                 result = self.traffic(topic, load, self.seconds)
             return {**result, "p99 of one synced file, ms": statistics.quantiles(syncs, n=100)[-1]}
 
-    def bulk(self, age_seconds: int = 0) -> Result:
-        records, result = self.seconds * 500_000, {}
+    def transfer(self, verb: str, topic: str) -> Result:
+        """Repeats a write or read of the bulk records until the run is long enough."""
+        millions, seconds, cpu = 0.0, 0.0, processes.cpu_seconds(self.peer.process.pid)
+        while seconds < self.seconds:
+            done, _ = self.peer.librdkafka(self.raw, verb, self.peer.address(), topic, 1, 1, BULK.end_offset, BULK.value_bytes)
+            millions += done["records"] / 1e6
+            seconds += done["seconds"]
+        cpu = processes.cpu_seconds(self.peer.process.pid) - cpu
+        return {f"{verb}, million records/s": millions / seconds, f"{verb}, CPU s per million": cpu / millions}
 
-        def transfer(verb: str, topic: str) -> None:
-            done, _ = self.peer.librdkafka(self.raw, verb, self.peer.address(), topic, 1, 1, records, 100)
-            result[f"{verb}, million records/s"] = records / done["seconds"] / 1e6
+    @contextlib.contextmanager
+    def filled_topic(self, shape: history.Shape) -> Iterator[str]:
+        with self.topic(shape.partitions) as topic:
+            history.fill(self.peer.port, topic, shape)
+            os.sync()
+            yield topic
 
-        with self.topic(1) as topic:
+    def bulk(self) -> Result:
+        with self.topic(1) as written, self.filled_topic(BULK) as read:
             meter = jit.Meter(self.peer.process.pid)
-            result["CPU, s"] = self.timed(lambda: transfer("produce", topic))
-            time.sleep(age_seconds)
-            result["CPU of consume, s"] = self.timed(lambda: transfer("consume", topic))
-            return result | meter.figures()
+            return self.transfer("consume", read) | self.transfer("produce", written) | meter.figures()
+
+    def prepare_replay(self, cleanup: contextlib.ExitStack) -> None:
+        for shape, source in [(BULK, "memory"), *itertools.product(REPLAYED.values(), ("memory", "disk"))]:
+            self.old_topics[shape, source] = cleanup.enter_context(self.filled_topic(shape))
+
+    def replay(self) -> Result:
+        meter = jit.Meter(self.peer.process.pid)
+        result = self.transfer("consume", self.old_topics[BULK, "memory"])
+        rows = [Replay(name, source, ms, self.old_topics[shape, source]) for name, shape in REPLAYED.items() for source, ms in ROUND_TRIPS_MS]
+        with socket.create_connection(("127.0.0.1", self.peer.port)) as connection:
+            while unfinished := [row for row in rows if row.seconds < self.seconds]:
+                for row in unfinished:
+                    row.run_pass(self.peer, connection)
+        for row in rows:
+            result |= row.figures()
+        return result | meter.figures()
 
     def startup(self) -> Result:
         """Starts a second broker, so that this one stays warm."""
@@ -151,7 +212,7 @@ class Subject:
             with self.topic(1) as topic:
                 return self.traffic(topic, Workload(1, 1, 0, 500_000, name.removeprefix("codec-"), 20), 1)
         if name == "replay":
-            return self.bulk(CHECKED_AFTER_SECONDS)
+            return self.replay()
         return self.bulk() if name == "bulk" else self.busy_disk()
 
 
@@ -184,8 +245,12 @@ def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with
             warm_up = jit.WarmUp(kafka.process.pid, arguments.warm_up_seconds)
         for name in arguments.workloads or NAMES:
             labels = [label for label in subjects if takes_part(label, name)]
+            if name == "replay":
+                for label in labels:
+                    subjects[label].prepare_replay(running)
+                time.sleep(CHECKED_AFTER_SECONDS)
             for label in labels:
-                if subjects[label].peer.needs_jit_warm_up and name not in ("start", "replay"):
+                if subjects[label].peer.needs_jit_warm_up and name != "start":
                     warm_up.repeat(f"{name}: {label}", subjects[label].measure, name)
             for label in labels * arguments.repeats:
                 result = subjects[label].measure(name)
@@ -201,7 +266,7 @@ def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with
 def takes_part(label: str, name: str) -> bool:
     """Whether a goal needs this broker's result for the workload."""
     if label == "baseline":
-        return name in ("service", "wide")
+        return name in ("service", "wide", "replay")
     if label == "Kafka, fsync":
         return name in ("single", "bulk")
     if name == "replay":

@@ -1,7 +1,8 @@
-"""Kafka requests for one topic, built without a client library."""
+"""Kafka requests, built without a client library."""
 
 import struct
 import time
+from collections.abc import Iterable
 
 TOPIC = b"orders"
 # Positions in a frame of `produce` and in its response, size included.
@@ -28,13 +29,26 @@ def frame(key: int, version: int, body: bytes) -> bytes:
     return struct.pack(">ihhih", 10 + len(body), key, version, 1, 0) + body
 
 
-def produce(records: int, size: int, partition: int = 0, prefix: bytes = b"") -> bytes:
-    """Produce v3 with acks=all and one batch, whose values begin with the prefix."""
+def batch(records: int, size: int, prefix: bytes = b"") -> bytes:
+    """Its values begin with the prefix."""
     bodies = (b"\0\0" + varint(delta) + b"\1" + varint(size) + prefix.ljust(size, b"x") + b"\0" for delta in range(records))
     now = int(time.time() * 1000)
     checked = struct.pack(">hiqqqhii", 0, records - 1, now, now, -1, -1, -1, records) + b"".join(varint(len(body)) + body for body in bodies)
-    batch = struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
-    return frame(0, 3, struct.pack(">hhiih", -1, -1, 30000, 1, len(TOPIC)) + TOPIC + struct.pack(">iii", 1, partition, len(batch)) + batch)
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+
+
+def one_topic(name: bytes, partitions: list[bytes]) -> bytes:
+    return struct.pack(">ih", 1, len(name)) + name + struct.pack(">i", len(partitions)) + b"".join(partitions)
+
+
+def produce_batch(topic: bytes, partitions: Iterable[int], data: bytes) -> bytes:
+    """Produce v3 with acks=all and the same batch for each partition."""
+    parts = [struct.pack(">ii", partition, len(data)) + data for partition in partitions]
+    return frame(0, 3, struct.pack(">hhi", -1, -1, 30000) + one_topic(topic, parts))
+
+
+def produce(records: int, size: int, partition: int = 0, prefix: bytes = b"") -> bytes:
+    return produce_batch(TOPIC, [partition], batch(records, size, prefix))
 
 
 def fetch(offset: int) -> bytes:
