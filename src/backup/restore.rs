@@ -110,7 +110,7 @@ impl Restore<'_> {
         if !is_empty(dir)? {
             return Err(refusal(
                 dir,
-                "is not empty; move its files away, or choose a new directory or volume",
+                "is not empty; choose a new directory or volume. If a restore has already filled it, start the broker on it",
             ));
         }
         let path = dir.join(RESTORE_PARTIAL);
