@@ -2,14 +2,13 @@
 //!
 //! A partition has a slot, chosen by the caller. Within a fetch session the slots outlive the request, and idle partitions are not visited.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::time::Duration;
 
 use slab::Slab;
 
 use super::jumps::Jumps;
-use super::replay::Replay;
 use crate::api::{ConnectionId, FetchPart, FetchSize, PartitionKey};
 use crate::record::Isolation;
 
@@ -102,6 +101,22 @@ pub(super) struct Slot {
     pub(super) counted: Option<(u64, i64)>,
     pub(super) is_pending: bool,
     pub(super) is_changed: bool,
+}
+
+/// The checks that a fetch waits for.
+#[derive(Debug)]
+pub(super) struct Replay {
+    /// In the order of the response.
+    pub(super) unchecked: VecDeque<PartitionRead>,
+    /// The bytes of the response that checked records do not fill yet.
+    pub(super) room: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PartitionRead {
+    pub(super) key: PartitionKey,
+    pub(super) offset: i64,
+    pub(super) max_bytes: u64,
 }
 
 /// One connection's fetch.

@@ -7,10 +7,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::batch_fetch::BatchFetch;
+use super::batch_fetch::{BatchFetch, PartitionRead, Replay};
 use super::batches::LOADING_MAX;
 use super::reader::Reader;
-use crate::api::{Now, PartitionKey};
+use crate::api::Now;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::Prefetch;
@@ -21,22 +21,6 @@ const WAIT_MAX: Duration = Duration::from_millis(30);
 
 /// The lookups of more partitions would not fit the work budget of a response.
 const PARTITIONS_MAX: u64 = 256;
-
-/// The checks that a fetch waits for.
-#[derive(Debug)]
-pub(super) struct Replay {
-    /// In the order of the response.
-    unchecked: VecDeque<PartitionRead>,
-    /// The bytes of the response that checked records do not fill yet.
-    room: u64,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct PartitionRead {
-    key: PartitionKey,
-    offset: i64,
-    max_bytes: u64,
-}
 
 impl<F: Fs> Store<F> {
     /// `None` if the fetch is small, or also has recent records, which must not be delayed.
