@@ -1,5 +1,6 @@
 //! What the broker remembers of one active group. Requests note their time here, and a sample every few seconds adds the group's progress.
 
+use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -132,6 +133,8 @@ pub(super) struct Evidence {
     quick_commits: u32,
     /// Taken after progress or without lag, so that rare commits do not distort the rates.
     samples: VecDeque<Sample>,
+    /// Whether a growing lag was reported, and has grown with each sample since.
+    pub(super) keeps_growing: Cell<bool>,
     sampled_partitions: usize,
     /// The sum of the ends at the last sample, and how much it had grown since the one before.
     arrivals: (i128, u64),
@@ -445,6 +448,8 @@ impl Evidence {
         } else if before.is_some() && sample.lag > 0 {
             return;
         }
+        let has_grown = self.samples.back().is_some_and(|it| it.lag < sample.lag);
+        *self.keeps_growing.get_mut() &= has_grown;
         push_bounded(&mut self.samples, sample, SAMPLES_MAX);
     }
 

@@ -464,9 +464,12 @@ impl<'a> Case<'a> {
         let members = self.facts.members.saturating_sub(self.idle_members()) as u64;
         let is_uneven = self.unread.saturating_mul(members) / 2 > trend.usual_lag
             && self.slow_member().is_some();
-        let mut diagnosis = if self.unread <= trend.usual_lag && !trend.is_outpaced && !is_uneven {
+        let is_certain = trend.is_outpaced || self.evidence.keeps_growing.get();
+        let mut diagnosis = if self.unread <= trend.usual_lag && !is_certain && !is_uneven {
             healthy(Cause::UpToDate, rates)
-        } else if (trend.is_growing || trend.is_outpaced) && self.unread > TREND_LAG_MIN {
+        } else if (trend.is_growing || is_certain) && self.unread > TREND_LAG_MIN {
+            let keeps_growing = &self.evidence.keeps_growing;
+            keeps_growing.set(keeps_growing.get() || trend.is_growing);
             self.falling_behind(rates)
         } else {
             let gain = consumed.checked_sub(produced);

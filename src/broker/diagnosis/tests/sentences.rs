@@ -278,3 +278,20 @@ fn a_slow_consumer_that_has_gone_is_not_told_to_be_faster() {
     let all = group.run(40, |group| group.produce(100));
     assert!(all[5..].iter().all(|it| it.cause == Cause::NoMembers));
 }
+
+#[test]
+fn a_group_is_falling_behind_until_its_lag_stops_growing() {
+    let mut group = Group::classic();
+    let traffic = |arrivals| {
+        move |group: &mut Group| {
+            group.produce(arrivals);
+            group.commit(0, 50);
+        }
+    };
+    group.is_named(Cause::FallingBehind, traffic(100));
+    // The lag still grows, but no longer evenly.
+    let slower = group.run(60, traffic(55));
+    assert!(slower.iter().all(|it| it.cause == Cause::FallingBehind));
+    let level = group.run(60, traffic(50));
+    assert_ne!(level.last().unwrap().cause, Cause::FallingBehind);
+}
