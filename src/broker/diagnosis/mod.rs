@@ -130,12 +130,13 @@ fn stem(name: &[u8]) -> Option<&[u8]> {
 }
 
 impl Observations {
-    fn sibling_join(&self, group: &[u8]) -> Option<Duration> {
+    fn sibling_join(&self, group: &[u8], sees: observe::Sees<'_>) -> Option<Duration> {
         let own = (stem(group), &self.groups.get(group)?.positions.topics);
         let near = self.groups.range(Rc::<[u8]>::from(own.0?)..);
         let others = near.take(SIBLINGS_MAX).filter(|it| **it.0 != *group);
         let siblings = others.filter(|(name, it)| (stem(name), &it.positions.topics) == own);
-        siblings.filter_map(|(_, it)| it.members.last_join).max()
+        let visible = siblings.filter(|(name, _)| sees(Resource::Group(name)));
+        visible.filter_map(|(_, it)| it.members.last_join).max()
     }
 
     /// Notes the connection of a member, and the reason that it gives for leaving.

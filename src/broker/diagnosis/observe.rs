@@ -24,7 +24,7 @@ const METADATA_REFUSED: &str = " Metadata refused that topic to a client with th
 const KAFKAJS_ASSIGNOR: &str = "RoundRobinAssigner";
 
 /// Whether the caller may know of a resource.
-type Sees<'a> = &'a dyn Fn(Resource<'_>) -> bool;
+pub(super) type Sees<'a> = &'a dyn Fn(Resource<'_>) -> bool;
 
 /// A permission that a client needs, with a sentence on how the broker knows.
 type Need<'a> = (&'a Client, Operation, Resource<'a>, &'static str);
@@ -67,7 +67,7 @@ impl<F: Fs> Broker<F> {
             diagnosis.evidence.push(words);
         }
         if with_report {
-            facts.sibling_join = observations.sibling_join(group);
+            facts.sibling_join = observations.sibling_join(group, sees);
             rank(&mut diagnosis, &facts, evidence, now.mono);
             let mut report = self.report(&facts, evidence, viewer, now.mono);
             if let Some(JumpReport { text, command, .. }) = latest_jump(&facts, now.mono)

@@ -295,3 +295,16 @@ fn a_group_is_falling_behind_until_its_lag_stops_growing() {
     let level = group.run(60, traffic(50));
     assert_ne!(level.last().unwrap().cause, Cause::FallingBehind);
 }
+
+#[test]
+fn a_group_that_the_user_may_not_see_is_no_other_instance() {
+    let mut observations = crate::broker::diagnosis::Observations::default();
+    for name in ["app-1", "app-2"] {
+        let evidence = observations.groups.entry(name.as_bytes().into());
+        evidence.or_default().members.last_join = Some(Duration::ZERO);
+    }
+    for is_visible in [true, false] {
+        let join = observations.sibling_join(b"app-1", &|_| is_visible);
+        assert_eq!(join.is_some(), is_visible);
+    }
+}
