@@ -219,13 +219,9 @@ fn half_a_request_and_gone_leaves_nothing() {
         client.half_close();
         assert!(client.rest().starts_with("ERR FRAMING the last request"));
     }
-    assert!(
-        server
-            .client()
-            .ask("OFFSETS t")
-            .starts_with("ERR UNKNOWN_TOPIC")
-    );
-    let stats = server.client().list("STATS").1;
+    let mut client = server.client();
+    assert!(client.ask("OFFSETS t").starts_with("ERR UNKNOWN_TOPIC"));
+    let stats = client.list("STATS").1;
     assert!(stats.contains(&"connections\t1".to_owned()), "{stats:?}");
 }
 
