@@ -91,6 +91,7 @@ pub(super) struct Trend {
     pub(super) is_outpaced: bool,
     /// The lag that the interval between commits explains.
     pub(super) usual_lag: u64,
+    pub(super) sampled_lag: i128,
 }
 
 #[derive(Debug, Default)]
@@ -510,6 +511,7 @@ impl Evidence {
             is_growing,
             is_outpaced,
             usual_lag: over(delay, usual),
+            sampled_lag: last.lag,
         })
     }
 }

@@ -464,11 +464,13 @@ impl<'a> Case<'a> {
         let members = self.facts.members.saturating_sub(self.idle_members()) as u64;
         let is_uneven = self.unread.saturating_mul(members) / 2 > trend.usual_lag
             && self.slow_member().is_some();
-        let is_certain = trend.is_outpaced || self.evidence.keeps_growing.get();
+        let keeps_growing = &self.evidence.keeps_growing;
+        // The group may have caught up since the last sample.
+        keeps_growing.set(keeps_growing.get() && i128::from(self.unread) > trend.sampled_lag / 2);
+        let is_certain = trend.is_outpaced || keeps_growing.get();
         let mut diagnosis = if self.unread <= trend.usual_lag && !is_certain && !is_uneven {
             healthy(Cause::UpToDate, rates)
         } else if (trend.is_growing || is_certain) && self.unread > TREND_LAG_MIN {
-            let keeps_growing = &self.evidence.keeps_growing;
             keeps_growing.set(keeps_growing.get() || trend.is_growing);
             self.falling_behind(rates)
         } else {

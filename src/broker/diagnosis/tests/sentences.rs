@@ -308,3 +308,15 @@ fn a_group_that_the_user_may_not_see_is_no_other_instance() {
         assert_eq!(join.is_some(), is_visible);
     }
 }
+
+#[test]
+fn a_group_that_catches_up_between_two_samples_is_no_longer_falling_behind() {
+    let mut group = Group::classic();
+    group.is_named(Cause::FallingBehind, |group| {
+        group.produce(100);
+        group.commit(0, 50);
+    });
+    group.commit(0, i64::MAX);
+    let all = group.run(4, |group| group.produce(100));
+    assert!(all.iter().all(|it| it.cause != Cause::FallingBehind));
+}
