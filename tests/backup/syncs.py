@@ -44,7 +44,9 @@ class Disk:
         self.names: set[Path] = set()
         self.renames: set[Path] = set()
         self.deletions = 0
-        for call, arguments in re.findall(r"^\d+ +(\w+)\((.*)\) += \d.*\n", trace.read_text(), re.MULTILINE):
+        # strace breaks the line of a call during which another thread exits.
+        text = trace.read_text().replace(" <unfinished ...>\n", "")
+        for call, arguments in re.findall(r"^\d+ +(\w+)\((.*)\) += \d.*\n", text, re.MULTILINE):
             self.apply(call, arguments)
 
     def unsynced(self, below: Path) -> list[str]:
