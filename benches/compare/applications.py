@@ -19,6 +19,7 @@ import history
 import jit
 import peers
 import processes
+import steal
 
 Result = dict[str, float]
 
@@ -258,7 +259,7 @@ def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with
                 if subjects[label].peer.needs_jit_warm_up and name != "start":
                     warm_up.repeat(f"{name}: {label}", subjects[label].measure, name)
             for label in labels * arguments.repeats:
-                result = subjects[label].measure(name)
+                result = steal.quiet_run(f"{name}: {label}", subjects[label].measure, name)
                 results.setdefault(name, {}).setdefault(label, []).append(result)
                 print(f"{name}: {label}: {result}", file=sys.stderr)
     text = table(results, list(subjects))
