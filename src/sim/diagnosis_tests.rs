@@ -605,6 +605,30 @@ fn a_jump_over_existing_records_is_reported_until_the_group_goes_back() {
 }
 
 #[test]
+fn a_loss_includes_the_skipped_records_once_they_are_deleted_too() {
+    scenario(async |sim, mut admin| {
+        let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+        member.commit(0, 1).await;
+        member.commit(1, 1).await;
+        member.run(&sim, 10, &[1, 1]).await;
+        admin.must("TRIM orders/0 2").await;
+        admin.must("TRIM orders/1 2").await;
+        fetch(&mut member.connection, &[1, 1]).await;
+        fetch(&mut member.connection, &[5, 5]).await;
+        member.commit(0, 5).await;
+        member.commit(1, 5).await;
+        for (command, words) in [
+            ("TRIM orders/0 5", "it has missed 8 offsets"),
+            ("TRIM orders/1 5", "deleted 8 offsets"),
+        ] {
+            admin.must(command).await;
+            member.run(&sim, 10, &[5, 5]).await;
+            expect(&mut admin, "records_deleted", true, words).await;
+        }
+    });
+}
+
+#[test]
 fn a_refused_first_commit_is_called_an_attempt() {
     scenario(async |sim, mut admin| {
         let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;

@@ -12,6 +12,7 @@ use crate::api::{GroupKind, PartitionKey};
 use crate::broker::Refusal;
 use crate::broker::groups::view::MemberSession;
 pub(super) use crate::broker::read::batch_fetch::PartitionFetch as Fetch;
+use crate::broker::read::jumps::Jump;
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -209,13 +210,17 @@ impl Partition<'_> {
         began.map_or(0, |start| start.preceding())
     }
 
-    /// The offsets that still exist, but that the group jumped over when its own was deleted. 0 once it has gone back.
-    pub(super) fn jumped(&self) -> u64 {
-        let jump = self.position.jump.filter(|jump| {
+    /// The group's last jump after its offset was deleted, unless it has gone back since.
+    pub(super) fn jump(&self) -> Option<Jump> {
+        self.position.jump.filter(|jump| {
             self.committed
                 .is_none_or(|offset| offset < jump.earliest || offset >= jump.to)
-        });
-        jump.map_or(0, |jump| distance(self.earliest, jump.to))
+        })
+    }
+
+    /// The offsets that it jumped over, and that still exist.
+    pub(super) fn jumped(&self) -> u64 {
+        self.jump().map_or(0, |it| distance(self.earliest, it.to))
     }
 
     pub(super) fn place(&self, offset: i64) -> (String, u32, i64) {

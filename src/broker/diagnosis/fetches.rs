@@ -265,7 +265,7 @@ impl<F: Fs> Broker<F> {
                 {
                     position.rewind = Some((now, from, to));
                 }
-                position.jump.take_if(|_| partition.jumped() == 0);
+                position.jump = partition.jump();
                 (position.fetch, position.committed) = (partition.fetch, partition.committed);
             }
         }

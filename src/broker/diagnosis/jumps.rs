@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use super::answer::FRESH;
 use super::facts::{Facts, Partition, distance};
-use super::span;
+use super::{is_within, span};
 use crate::api::counted;
 use crate::auth::shell_command;
 
@@ -16,6 +17,14 @@ pub(super) struct JumpReport<'a> {
     pub(super) text: String,
     /// It resets no partition without a jump.
     pub(super) command: String,
+}
+
+/// The time of the last recent jump, and the offsets that all of them missed, deleted or not.
+pub(super) fn missed_in_jumps(facts: &Facts<'_>, now: Duration) -> Option<(Duration, u64)> {
+    let jumps = facts.partitions.iter().filter_map(Partition::jump);
+    let recent = jumps.filter(|jump| is_within(Some(jump.at), FRESH, now));
+    let last = recent.clone().map(|jump| jump.at).max()?;
+    Some((last, recent.map(|jump| distance(jump.from, jump.to)).sum()))
 }
 
 pub(super) fn latest_jump<'a>(facts: &'a Facts<'a>, now: Duration) -> Option<JumpReport<'a>> {
@@ -44,7 +53,12 @@ pub(super) fn latest_jump<'a>(facts: &'a Facts<'a>, now: Duration) -> Option<Jum
     } else {
         partition.to_string()
     };
+    let missed = missed_in_jumps(facts, now).map_or(0, |(_, count)| count);
     let rest = match others {
+        0 if missed > deleted + jumped => format!(
+            "; in all its partitions, it has missed {}",
+            counted(missed, "offset")
+        ),
         0 => String::new(),
         _ => format!(
             "; it also jumped in {}, so check again after the reset",

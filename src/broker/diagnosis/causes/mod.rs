@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::answer::{Concern, FRESH, Rank, sentence};
 use super::evidence::{Evidence, SAMPLE_INTERVAL};
 use super::facts::{Facts, Partition};
-use super::jumps::{GO_BACK, latest_jump};
+use super::jumps::{GO_BACK, latest_jump, missed_in_jumps};
 use super::report::Report;
 use super::{is_within, span};
 use crate::api::{counted, in_quotes};
@@ -362,7 +362,12 @@ impl<'a> Case<'a> {
             );
             return Some(problem(Cause::RecordsDeleted, evidence, KEEP_UP).at(partition, earliest));
         }
-        let (at, count) = self.evidence.deleted.filter(|_| !self.facts.is_filtered)?;
+        // The records that the group jumped over may have been deleted since the last sample.
+        let sampled = self.evidence.deleted.filter(|_| !self.facts.is_filtered);
+        let losses = sampled
+            .into_iter()
+            .chain(missed_in_jumps(self.facts, self.now));
+        let (at, count) = losses.reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))?;
         let evidence = format!(
             "Retention or a trim deleted {} that the group had not read, {}.",
             counted(count, "offset"),
