@@ -18,6 +18,7 @@ const STALL_MIN: Duration = Duration::from_secs(20);
 const CANDIDATES_MAX: usize = 6;
 
 const COMMIT_ADVICE: &str = "That can be intended, as in a reader that fills a cache. Otherwise commit after processing, because each restart begins where auto.offset.reset says.";
+const DAMAGE_ADVICE: &str = "Kafka's consumers stop at damage. To see the repair:";
 const SLOW_MEMBER_ADVICE: &str = "That member is slower than the others, or has more work. Compare its log, host and settings with theirs, and fix or replace it.";
 
 impl<'a> Case<'a> {
@@ -88,7 +89,8 @@ impl<'a> Case<'a> {
         records.join(" or ")
     }
 
-    /// Points to the first uncommitted record, if only one of these partitions has any.
+    /// Points to the first uncommitted record, if only one of these partitions has any. Damage in
+    /// one of them is named instead.
     pub(super) fn with_record(
         &self,
         mut diagnosis: Diagnosis,
@@ -101,6 +103,11 @@ impl<'a> Case<'a> {
         };
         let offset = self.first_unread(partition);
         let advice = diagnosis.advice.get_or_insert_default();
+        if let Some(damaged) = all.iter().find(|it| it.is_damaged) {
+            advice.extend([" ", &damaged.to_string(), " is damaged. ", DAMAGE_ADVICE]);
+            diagnosis.command = Some("mini-broker status".to_owned());
+            return diagnosis.at(damaged, self.first_unread(damaged));
+        }
         if all.len() > 1 {
             let records = self.candidates(&all);
             advice.extend([" The consumer may have stopped at ", &records, "."]);
@@ -227,13 +234,12 @@ impl<'a> Case<'a> {
     fn stopped_by_damage(&self, partition: &Partition<'_>) -> Option<Diagnosis> {
         let offset = partition.fetch.filter(|_| partition.is_damaged)?.offset;
         let evidence = format!("Its last fetch of {partition} asked for offset {offset}.");
-        let advice = "Kafka's consumers stop at damage. To see the repair:";
         let diagnosis = Diagnosis {
             detail: Some(format!(
                 "it makes no progress in {partition}, which is damaged"
             )),
             command: Some("mini-broker status".to_owned()),
-            ..problem(Cause::NotFetching, evidence, advice)
+            ..problem(Cause::NotFetching, evidence, DAMAGE_ADVICE)
         };
         (offset <= self.first_unread(partition)).then(|| diagnosis.at(partition, offset))
     }

@@ -149,6 +149,23 @@ fn a_stop_in_a_damaged_partition_is_not_blamed_on_the_application() {
 }
 
 #[test]
+fn a_crash_loop_in_a_damaged_partition_is_not_blamed_on_a_record() {
+    let mut group = Group::new(GroupKind::Classic, 2);
+    group.first().is_damaged = true;
+    for partition in &mut group.facts.partitions {
+        partition.position.equal_starts = 3;
+        partition.position.last_start = Some(Start {
+            end: 10,
+            ..Start::default()
+        });
+    }
+    let found = restart_repeatedly(&mut group);
+    let advice = found.advice.unwrap();
+    assert!(advice.contains("t/0 is damaged"), "{advice}");
+    assert!(!advice.contains("offset") && !found.names_record);
+}
+
+#[test]
 fn a_refused_commit_is_not_blamed_on_the_application() {
     let found = Group::classic().is_named(Cause::NotCommitting, |group| {
         group.produce(1);
