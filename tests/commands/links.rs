@@ -179,3 +179,27 @@ fn a_distant_follower_is_sent_more_and_still_commits_in_small_steps() {
     assert!(window.parse::<u32>().unwrap() >= 10_000, "{window}");
     assert!(acks.windows(2).all(|it| it[1] - it[0] <= 500), "{acks:?}");
 }
+
+#[test]
+fn a_distant_follower_with_a_timeout_keeps_a_window_that_no_join_pauses() {
+    let (broker, lines) = (with_topic("2"), keyed_lines(5000));
+    run_with_input(&broker, &["produce", "t"], lines.as_bytes()).good();
+    let (address, requests) = relay(&broker, "ACK ", 1);
+    let consume = ["consume", "t", "-g", "g", "--follow", "--timeout", "1m"];
+    let child = spawn_at(&address, &consume);
+    let options = next_request(&requests, "CONSUME g t ");
+    interrupt(child);
+    assert!(options.ends_with(" max_inflight=1000"), "{options}");
+}
+
+#[test]
+fn the_wait_of_a_join_does_not_count_toward_the_timeout() {
+    let (broker, lines) = (with_topic("2"), keyed_lines(3000));
+    run_with_input(&broker, &["produce", "t", "-K", ":"], lines.as_bytes()).good();
+    let mut hung = TcpStream::connect(broker.addr()).unwrap();
+    hung.write_all(b"CONSUME g t from=earliest max_inflight=5000\n")
+        .unwrap();
+    assert_eq!(BufReader::new(&hung).lines().take(2000).count(), 2000);
+    let consume = ["consume", "t", "-g", "g", "--count", "1", "--timeout", "3s"];
+    assert_eq!(run(&broker, &consume).good(), "v\n");
+}

@@ -67,6 +67,9 @@ impl Run<'_> {
             // What is passed over is never acknowledged, and must not keep back what is wanted of other partitions.
             options.max_inflight = u32::try_from(INFLIGHT_MAX).unwrap_or(u32::MAX);
             None
+        } else if self.args.timeout.is_some() {
+            // A join pauses members that read ahead, and the timeout could expire meanwhile.
+            None
         } else {
             ReadAhead::measure(&mut admin, self.topic, response_time)
         };
@@ -191,7 +194,10 @@ impl Member<'_, '_> {
             };
             let count = records.as_ref().map_or(0, Records::len);
             let is_idle = records.as_ref().is_some_and(Records::is_empty);
-            if is_idle {
+            if is_idle && !self.consumer.is_placed() {
+                // A join can wait for other members, which does not count toward --timeout.
+                self.run.heard = Instant::now();
+            } else if is_idle {
                 self.run.check_patience()?;
             }
             // Before printing, so that the check does not delay the commit.
