@@ -103,6 +103,21 @@ fn only_a_new_group_of_the_same_application_replaces_another() {
 }
 
 #[test]
+fn a_release_that_closes_at_once_replaces_nothing() {
+    scenario(async |sim, _| {
+        let mut end = 5;
+        serve(&sim, "billing-v1", [0, 0], &mut end, 70).await;
+        serve(&sim, "billing-v2", [end, 5], &mut end, 10).await;
+        for seconds in [320, 1900] {
+            traffic(&sim, &mut end, seconds, None).await;
+            let finding = &expect_groups(&sim, &["no_members"]).await["findings"][0];
+            assert_eq!(finding["group"], "billing-v1");
+            assert_eq!(finding["severity"], "problem");
+        }
+    });
+}
+
+#[test]
 fn a_sink_that_commits_its_partitions_in_turn_every_four_minutes_is_never_a_finding() {
     scenario(async |sim, mut admin| {
         let mut sink = Member::start(&sim, &["orders"], &[0, 0]).await;

@@ -68,13 +68,9 @@ impl<F: Fs> Broker<F> {
         if evidence.is_reading(facts, now) {
             return;
         }
-        let has_joined_once = evidence.created.is_some() && departures.len() == 1;
-        let only = departures
-            .front()
-            .filter(|it| has_joined_once && it.exit() == Exit::Closed);
         if self.has_successor(facts, evidence, sees) {
             facts.role = Role::Replaced;
-        } else if only.is_some_and(|it| it.lifetime().is_some_and(|time| time < ONE_OFF_MAX)) {
+        } else if has_one_brief_run(evidence) {
             facts.role = Role::OneOff;
         }
     }
@@ -108,6 +104,7 @@ impl<F: Fs> Broker<F> {
             other.last_active > own.last_active
                 && other.last_activity.is_some()
                 && follows(name, other)
+                && !(has_one_brief_run(other) && self.groups.live_kind(name).is_none())
                 && application(name).eq(application(group))
                 && sees(Resource::Group(name))
                 && self.topics_read_by(name) == self.topics_read_by(group)
@@ -121,6 +118,16 @@ impl<F: Fs> Broker<F> {
             other.start <= own.start + PEERS || other.start + DEPLOYMENT < own.end
         })
     }
+}
+
+/// Whether the only consumer that has left the group closed within [`ONE_OFF_MAX`].
+fn has_one_brief_run(evidence: &Evidence) -> bool {
+    let departures = &evidence.members.departures;
+    let has_joined_once = evidence.created.is_some() && departures.len() == 1;
+    let only = departures
+        .front()
+        .filter(|it| has_joined_once && it.exit() == Exit::Closed);
+    only.is_some_and(|it| it.lifetime().is_some_and(|time| time < ONE_OFF_MAX))
 }
 
 fn words(name: &[u8]) -> impl Iterator<Item = &[u8]> {
