@@ -152,6 +152,12 @@ impl<F: Fs> Broker<F> {
         traffic
     }
 
+    /// The response to STATS, without the number of groups.
+    #[cfg(test)]
+    pub(crate) fn metrics(&mut self, now: Now) -> Response {
+        self.stats(0, now)
+    }
+
     /// STATS.
     pub(super) fn stats(&mut self, group_count: usize, now: Now) -> Response {
         let is_ready = self.store.check_health(now).is_ok();

@@ -12,6 +12,7 @@
 
 #![forbid(unsafe_code)]
 
+pub(crate) mod changes;
 mod crash;
 mod node;
 
@@ -39,6 +40,8 @@ pub struct MemFs {
 pub struct MemFile {
     state: Rc<State>,
     file: SharedFile,
+    /// The path by which it was opened.
+    path: PathBuf,
     is_writable: bool,
     /// The file's write errors that this descriptor has reported, or that came before it was opened.
     known_errors: Cell<u32>,
@@ -219,12 +222,13 @@ impl MemFs {
         self.state.pending.borrow_mut().push(operation);
     }
 
-    fn handle(&self, file: SharedFile, is_writable: bool) -> MemFile {
+    fn handle(&self, file: SharedFile, path: &Path, is_writable: bool) -> MemFile {
         let known_errors = Cell::new(file.borrow().write_errors);
         MemFile {
             known_errors,
             state: Rc::clone(&self.state),
             file,
+            path: path.to_owned(),
             is_writable,
         }
     }
@@ -287,13 +291,14 @@ impl Fs for MemFs {
         match (found, mode) {
             (Some(_), OpenMode::CreateNew) => Err(ErrorKind::AlreadyExists.into()),
             (Some(Node::Dir(_)), _) => Err(ErrorKind::IsADirectory.into()),
-            (Some(Node::File(file)), _) => Ok(self.handle(file, is_writable)),
+            (Some(Node::File(file)), _) => Ok(self.handle(file, path, is_writable)),
             (None, OpenMode::Read | OpenMode::Write) => Err(ErrorKind::NotFound.into()),
             (None, OpenMode::CreateOrKeep | OpenMode::CreateNew) => {
                 let file = SharedFile::default();
                 let node = Some(Node::File(Rc::clone(&file)));
                 self.apply(vec![Effect { dir, name, node }]);
-                Ok(self.handle(file, is_writable))
+                changes::record(("create", path));
+                Ok(self.handle(file, path, is_writable))
             }
         }
     }
@@ -323,6 +328,7 @@ impl Fs for MemFs {
         if dir.borrow().live.contains_key(&name) {
             return Err(ErrorKind::AlreadyExists.into());
         }
+        changes::record(("create_dir", path));
         let node = Some(Node::Dir(SharedDir::default()));
         self.apply(vec![Effect { dir, name, node }]);
         Ok(())
@@ -337,6 +343,7 @@ impl Fs for MemFs {
             Some(Node::Dir(gone)) if gone.borrow().live.is_empty() => {}
             Some(Node::Dir(_)) => return Err(ErrorKind::DirectoryNotEmpty.into()),
         }
+        changes::record(("remove_dir", path));
         self.apply(vec![Effect::removal(dir, name)]);
         Ok(())
     }
@@ -349,6 +356,7 @@ impl Fs for MemFs {
             Some(Node::Dir(_)) => return Err(ErrorKind::IsADirectory.into()),
             Some(Node::File(_)) => {}
         }
+        changes::record(("remove_file", path));
         self.apply(vec![Effect::removal(dir, name)]);
         Ok(())
     }
@@ -367,6 +375,7 @@ impl Fs for MemFs {
         if Rc::ptr_eq(&from_dir, &to_dir) && from_name == to_name {
             return Ok(());
         }
+        changes::record(("rename", from, to));
         self.apply(vec![
             Effect::removal(from_dir, from_name),
             Effect {
@@ -381,6 +390,7 @@ impl Fs for MemFs {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         work::charge(work::SYNC);
         self.state.count_sync();
+        changes::record(("sync_dir", path));
         let dir = self.dir(path)?;
         let mut pending = self.state.pending.borrow_mut();
         for operation in pending.iter_mut() {
@@ -422,6 +432,7 @@ impl Fs for MemFs {
     fn sync_all(&self, _: &Path) -> io::Result<()> {
         work::charge(work::SYNC);
         self.state.count_sync();
+        changes::record("sync_all");
         if self.state.ignores_sync_all.get() {
             return Ok(());
         }
@@ -511,6 +522,7 @@ impl File for MemFile {
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
         work::charge(work::CALL);
         self.check_writable()?;
+        changes::record(("write", &self.path, position, crc32fast::hash(bytes)));
         let room = self.state.room();
         let mut file = self.file.borrow_mut();
         file.modified_ms = self.state.now_ms.get();
@@ -522,12 +534,14 @@ impl File for MemFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.check_writable()?;
+        changes::record(("set_len", &self.path, len));
         self.file.borrow_mut().set_len(len);
         Ok(())
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         self.check_writable()?;
+        changes::record(("allocate", &self.path, len));
         let room = self.state.room();
         let is_done = self.file.borrow_mut().allocate(len, room);
         if is_done {
@@ -540,11 +554,13 @@ impl File for MemFile {
     fn sync_data(&self) -> io::Result<()> {
         work::charge(work::SYNC);
         self.state.count_sync();
+        changes::record(("sync_data", &self.path));
         self.file.borrow_mut().sync();
         self.report_write_errors()
     }
 
-    fn finish_writeback(&self, _position: u64, _len: u64) -> io::Result<()> {
+    fn finish_writeback(&self, position: u64, len: u64) -> io::Result<()> {
+        changes::record(("finish_writeback", &self.path, position, len));
         // On an overlay, this call does not reach the file below either.
         if self.state.ignores_sync_all.get() {
             return Ok(());
@@ -552,9 +568,12 @@ impl File for MemFile {
         self.report_write_errors()
     }
 
-    fn start_writeback(&self, _position: u64, _len: u64) {}
+    fn start_writeback(&self, position: u64, len: u64) {
+        changes::record(("start_writeback", &self.path, position, len));
+    }
 
     fn drop_cache(&self) {
+        changes::record(("drop_cache", &self.path));
         self.file.borrow_mut().drop_cache();
     }
 

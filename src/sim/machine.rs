@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use super::hashes;
 use super::pipe::ServerEnd;
 use super::world::{Crash, Report, Sim, Step, Task};
 use crate::api::Now;
@@ -78,7 +79,7 @@ impl Machine {
             }
         }
         if !sim.up.get() {
-            self.server = None;
+            self.end_process();
         }
         sim.pipes
             .borrow_mut()
@@ -161,6 +162,18 @@ impl Machine {
                 sim.crash(Crash::Kill);
             }
         }
+    }
+
+    /// Drops the server, and adds what it has done to the hashes.
+    fn end_process(&mut self) {
+        let Some(mut server) = self.server.take() else {
+            return;
+        };
+        let metrics = format!("{:?}", server.broker.metrics(self.sim.now()));
+        drop(server);
+        let hashes = &mut self.sim.report.borrow_mut().hashes;
+        hashes.metrics = hashes::chain(hashes.metrics, metrics);
+        hashes.collect();
     }
 
     fn configure(&self, broker: &mut Broker<FaultFs<MemFs>>) {
@@ -318,7 +331,8 @@ impl Machine {
         assert_eq!(connections, 0, "connections are leaked");
         super::damage::verify_segments(&sim);
         self.stop();
-        sim.report.take()
+        self.end_process();
+        sim.report.borrow().clone()
     }
 }
 
@@ -356,6 +370,10 @@ fn run_turn(sim: &Sim, server: &mut Server<FaultFs<MemFs>, ServerEnd>, now: Now)
 impl Drop for Machine {
     fn drop(&mut self) {
         self.sim.up.set(false);
+        if !std::thread::panicking() {
+            self.end_process();
+            self.sim.report.borrow().hashes.print(self.sim.seed);
+        }
         // Tasks hold handles to the world that holds them.
         drop((self.sim.spawned.take(), self.sim.final_checks.take()));
     }

@@ -23,6 +23,7 @@ mod damage;
 mod diagnosis_tests;
 mod disk;
 mod faults;
+mod hashes;
 mod machine;
 mod old_client_tests;
 mod pipe;

@@ -130,6 +130,8 @@ impl Sink for ServerEnd {
                 return Err(ErrorKind::WouldBlock.into());
             }
         }
+        // A response that overtakes a sync changes the hash of the disk.
+        crate::fs::mem::changes::record(("send", len));
         pipe.responses.in_flight.extend_from_slice(&bytes[..len]);
         pipe.writes.push_back((self.sim.step(), len));
         Ok(len)

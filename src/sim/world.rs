@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Deref, Range};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -13,6 +12,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::disk::Disk;
+use super::hashes::{self, Hashes};
 use super::pipe::Pipe;
 use crate::api::Now;
 use crate::broker::Settings;
@@ -36,8 +36,7 @@ pub(super) enum Crash {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Report {
-    /// Covers every byte exchanged, with its step.
-    trace_hash: u64,
+    pub(super) hashes: Hashes,
     pub(super) events: BTreeMap<&'static str, u64>,
 }
 
@@ -74,6 +73,7 @@ pub(super) struct World {
     pub(super) ending: Cell<bool>,
     pub(super) fault_invited: Cell<bool>,
     pub(super) is_traced: bool,
+    pub(super) seed: u64,
     rng: RefCell<Rng>,
     time: Cell<i64>,
 }
@@ -106,6 +106,7 @@ impl Sim {
         let mut rng = Rng::with_seed(seed);
         crate::entropy::SEEDED.set(Some(rng.fork()));
         crate::storage::SMALLEST_SEGMENT.set(None);
+        Hashes::begin();
         let is_traced = std::env::var_os("SEED").is_some();
         #[cfg(feature = "cli")]
         if is_traced {
@@ -134,6 +135,7 @@ impl Sim {
             ending: Cell::default(),
             fault_invited: Cell::default(),
             is_traced,
+            seed,
             rng: RefCell::new(rng),
             time: Cell::default(),
         }));
@@ -264,8 +266,7 @@ impl Sim {
     }
 
     pub(super) fn hash_traffic(&self, bytes: &[u8]) {
-        let (mut report, mut hasher) = (self.report.borrow_mut(), DefaultHasher::new());
-        (report.trace_hash, self.step(), bytes).hash(&mut hasher);
-        report.trace_hash = hasher.finish();
+        let traffic = &mut self.report.borrow_mut().hashes.traffic;
+        *traffic = hashes::chain(*traffic, (self.step(), bytes));
     }
 }
