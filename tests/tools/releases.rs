@@ -343,24 +343,58 @@ fn a_backup_with_shared_blocks_restores_and_continues() {
     open_with_shared_block(&restore(&store.data).data, &["late", "new"]);
 }
 
-/// The standby, as if it had followed the path of `store`.
-fn standby_of(store: &Dir) -> Dir {
-    let standby = fixture("0.8.0/standby");
-    let path = standby.data.join("restore.partial/followed");
-    let text = fs::read_to_string(&path).unwrap();
+/// Changes the JSON of a file that begins with a checksum line.
+fn edit_json(path: &Path, edit: impl FnOnce(&serde_json::Value, &str) -> String) {
+    let text = fs::read_to_string(path).unwrap();
     let (_checksum, json) = text.split_once('\n').unwrap();
-    let state: serde_json::Value = serde_json::from_str(json).unwrap();
-    let location = store.data.canonicalize().unwrap();
-    let json = json.replace(state["location"].as_str().unwrap(), str(&location));
+    let json = edit(&serde_json::from_str(json).unwrap(), json);
     let checksum = crc32c::crc32c(json.as_bytes());
     fs::write(path, format!("crc32c {checksum:08x}\n{json}")).unwrap();
+}
+
+/// A standby, as if it had followed the path of `store`.
+fn standby_of(name: &str, store: &Dir) -> Dir {
+    let (standby, location) = (fixture(name), store.data.canonicalize().unwrap());
+    let path = standby.data.join("restore.partial/followed");
+    edit_json(&path, |state, json| {
+        json.replace(state["location"].as_str().unwrap(), str(&location))
+    });
     standby
+}
+
+#[test]
+fn an_upgraded_standby_takes_over_with_or_without_its_store() {
+    for has_store in [true, false] {
+        let store = fixture("0.7.0/objects");
+        let standby = standby_of("0.9.0/standby", &store);
+        let mut args = vec!["restore", str(&store.data), str(&standby.data)];
+        if !has_store {
+            fs::remove_dir_all(&store.data).unwrap();
+            args.push("--without-store");
+        }
+        succeed(&args);
+        open_whole(&standby.data, &["late", "restored"]).kill();
+    }
+}
+
+#[test]
+fn a_setting_that_was_omitted_before_the_upgrade_still_keeps_its_records() {
+    let dir = fixture("0.9.0/omitted");
+    // Its day of grace begins now.
+    edit_json(&dir.data.join("startup-settings"), |settings, json| {
+        let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis().to_string();
+        json.replace(&settings["omitted"][0]["since_ms"].to_string(), &now_ms)
+    });
+    let server = Server::start(&dir.data, &["--config=log.initial.task.delay.ms=0"]);
+    assert_eq!(values(&mut server.client(), "READ history 0"), ["old"]);
+    let log = server.log();
+    assert!(log.contains("omits `--config retention.ms=-1`"), "{log}");
 }
 
 #[test]
 fn an_upgraded_standby_takes_over_only_from_its_own_store() {
     let (store, other) = (fixture("0.8.0/objects"), fixture("0.7.0/objects"));
-    let standby = standby_of(&store);
+    let standby = standby_of("0.8.0/standby", &store);
     let (code, _, err) = tool(&["restore", str(&other.data), str(&standby.data)]);
     assert!(code == 1 && err.contains("is a standby of"), "{err}");
     succeed(&["restore", str(&store.data), str(&standby.data)]);
@@ -371,7 +405,7 @@ fn an_upgraded_standby_takes_over_only_from_its_own_store() {
 #[test]
 fn an_upgraded_standby_resumes_following() {
     let store = fixture("0.8.0/objects");
-    let standby = standby_of(&store);
+    let standby = standby_of("0.8.0/standby", &store);
     let follower = Follower::start(&store.data, &standby.data);
     follower.wait_for_record("wide", &"0".repeat(100));
     assert!(follower.stop("TERM").success());
