@@ -12,6 +12,8 @@ pub(crate) mod prefix;
 mod producers;
 pub mod repair;
 mod scan;
+#[cfg(all(test, feature = "cli"))]
+mod tests;
 mod text_files;
 pub(crate) mod txn_audit;
 mod upgrade;
