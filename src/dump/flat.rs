@@ -92,11 +92,7 @@ impl<'f> Flat<'f> {
         // A file of its own has no base; any offset may follow any lower one.
         let head = self.window.head(Layout::V1, position)?;
         let base = head.map_or(self.expected, |head| head.first_offset);
-        let bounds = Bounds {
-            base,
-            upper: i64::MAX,
-            layout: Layout::V1,
-        };
+        let bounds = Bounds::open_ended(base, Layout::V1);
         match bounds.good_entry(&mut self.window, position, self.expected)? {
             Ok((head, Content::Record(stored))) => {
                 self.position = position + u64::from(head.length);
