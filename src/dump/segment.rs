@@ -4,17 +4,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::format::batch::{
-    self, BatchHead, BatchRecords, STORED_UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX,
-};
-use crate::format::{Content, DecodeError, EntryHead, LAYOUT_BYTES, Layout};
+use crate::format::batch::{self, BatchHead, BatchRecords, UNPACKED_BYTES_MAX};
+use crate::format::{DecodeError, EntryHead, LAYOUT_BYTES, Layout};
 use crate::fs::{File, Fs, OpenMode};
 use crate::record::StoredRecord;
+use crate::storage::data_dir::EpochHistory;
 use crate::storage::names::{FileKind, INTACT_TORN, file_kind, log_sizes, segment_file};
 use crate::storage::segment::log_end::LogEnd;
 use crate::storage::segment::salvage::{extend_index, index_cut_bytes};
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
+use crate::storage::verify::{Depth, Verdict, Verifier};
 use crate::storage::{OffsetRow, Row};
 
 use super::Error;
@@ -93,6 +93,30 @@ pub struct Damage {
     pub is_torn: bool,
 }
 
+impl Damage {
+    fn of(bad: &Stretch, is_torn: bool) -> Self {
+        Self {
+            offset: bad.offset,
+            position: bad.position,
+            next_offset: Some(bad.next_offset).filter(|next| *next != i64::MAX),
+            next_position: bad.next_position,
+            error: bad.error,
+            is_torn,
+        }
+    }
+}
+
+/// What the other files of a partition say about the fields that a batch's checksum omits.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Evidence<'e> {
+    /// Reveals a wrong base offset of the last batch.
+    pub(super) log_end: Option<LogEnd>,
+    pub(super) epochs: Option<&'e EpochHistory>,
+}
+
+/// The position and the right leader epoch of each batch that has another.
+pub(super) type WrongEpochs = Vec<(u64, i32)>;
+
 /// Whether an index of a segment is wrong, given its `.log` and the base of the segment behind it, where no broker runs.
 ///
 /// # Errors
@@ -139,17 +163,18 @@ impl Segment {
         pause: &dyn Fn(),
         sink: &mut dyn FnMut(Event<'_>) -> Result<(), Error>,
     ) -> Result<Summary, Error> {
-        self.check_against(fs, None, pause, sink)
+        let (summary, _) = self.check_against(fs, Evidence::default(), pause, sink)?;
+        Ok(summary)
     }
 
-    /// As [`Self::check`]. `log_end` reveals a wrong offset of a partition's last batch.
+    /// As [`Self::check`], for a segment whose partition is known.
     pub(super) fn check_against<F: Fs>(
         &self,
         fs: &F,
-        log_end: Option<LogEnd>,
+        Evidence { log_end, epochs }: Evidence<'_>,
         pause: &dyn Fn(),
         sink: &mut dyn FnMut(Event<'_>) -> Result<(), Error>,
-    ) -> Result<Summary, Error> {
+    ) -> Result<(Summary, WrongEpochs), Error> {
         // The indexes first: what they point at is then in the log, also while a broker appends.
         let offsets = self.rows(fs, "index")?;
         let times = self.rows(fs, "timeindex")?;
@@ -168,19 +193,23 @@ impl Segment {
         let Some(mut bounds) =
             detect_bounds(&mut window, base, upper, offset_rows).map_err(read)?
         else {
-            return self.check_without_layout(len, summary, checks, sink);
+            let summary = self.check_without_layout(len, summary, checks, sink)?;
+            return Ok((summary, Vec::new()));
         };
         // A header of version 2 that is zeroed after its magic is a valid record of version 1.
         if let Some(row) = found.first() {
             let layout = window.layout_at(row.position.into()).map_err(read)?;
             bounds.layout = layout.unwrap_or(bounds.layout);
         }
+        let depth = epochs.map_or(Depth::Records, Depth::RecordsAndEpochs);
         let mut pass = Pass {
             path: &self.path,
             bounds,
             window,
+            verifier: Verifier::new(bounds.layout, depth),
             checks: checks.of_layout(bounds.layout),
             summary,
+            wrong_epochs: Vec::new(),
             sink,
         };
         let mut walk = Walk::new(bounds, 0, bounds.base).with_log_end(log_end);
@@ -196,18 +225,12 @@ impl Segment {
                     if is_torn && is_being_written(&file, &bounds, &bad, pause).map_err(read)? {
                         break;
                     }
-                    pass.damage(Damage {
-                        offset: bad.offset,
-                        position: bad.position,
-                        next_offset: Some(bad.next_offset).filter(|next| *next != i64::MAX),
-                        next_position: bad.next_position,
-                        error: bad.error,
-                        is_torn,
-                    })?;
+                    pass.damage(Damage::of(&bad, is_torn))?;
                 }
             }
         }
-        Ok(pass.checks.finish(len, self.upper.is_none(), pass.summary))
+        let summary = pass.checks.finish(len, self.upper.is_none(), pass.summary);
+        Ok((summary, pass.wrong_epochs))
     }
 
     /// The lowest possible offset, and what stands in for the index of a file that is not named like a segment.
@@ -351,8 +374,10 @@ struct Pass<'p> {
     path: &'p Path,
     bounds: Bounds,
     window: Window<'p>,
+    verifier: Verifier<'p>,
     checks: Checks<'p>,
     summary: Summary,
+    wrong_epochs: WrongEpochs,
     sink: &'p mut dyn FnMut(Event<'_>) -> Result<(), Error>,
 }
 
@@ -366,50 +391,41 @@ impl Pass<'_> {
         self.summary.max_timestamp = newest.max(Some(head.max_timestamp));
         self.summary.bytes = position + u64::from(head.length);
         self.checks.entry(position, head);
-        let bytes = self.window.slice(position, u64::from(head.length));
-        let bytes = bytes.map_err(Error::read(self.path))?;
-        // The walk has checked these very bytes.
-        match layout.content(bytes) {
-            Ok((_, Content::Record(stored))) => {
-                self.summary.records += 1;
-                (self.sink)(Event::Record {
+        let read = |error| Error::read(self.path)(error);
+        let verdict = self.verifier.check(&mut self.window, position, head);
+        let event = match verdict.map_err(read)? {
+            Verdict::Record => {
+                let bytes = self.window.slice(position, head.length.into());
+                // The walk has checked these very bytes.
+                let decoded = layout.decode_again(bytes.map_err(read)?);
+                self.summary.records += u64::from(decoded.is_ok());
+                decoded.ok().map(|(_, stored)| Event::Record {
                     position,
                     layout,
                     stored,
                 })
             }
-            Ok((_, Content::Batch { head, bytes, .. })) => {
-                let mut unpacked = Vec::new();
-                let event = match batch::records(bytes, &mut unpacked, STORED_UNPACKED_BYTES_MAX) {
-                    Ok(records) => {
-                        let is_marker = head.attributes.is_control();
-                        self.summary.records += if is_marker { 0 } else { records.len() as u64 };
-                        Event::Batch {
-                            position,
-                            head,
-                            records,
-                        }
-                    }
-                    Err(error) => {
-                        self.summary.damaged += 1;
-                        let damage = Damage {
-                            offset: head.base_offset,
-                            position,
-                            next_offset: Some(self.summary.end_offset),
-                            next_position: self.summary.bytes,
-                            error,
-                            is_torn: false,
-                        };
-                        Event::Damage {
-                            damage,
-                            stored: None,
-                        }
-                    }
-                };
-                (self.sink)(event)
+            Verdict::Batch(batch) => {
+                self.summary.records += batch.record_count();
+                let wrong_epoch = batch.corrected_epoch.map(|epoch| (position, epoch));
+                self.wrong_epochs.extend(wrong_epoch);
+                batch.records.map(|records| Event::Batch {
+                    position,
+                    head: batch.head,
+                    records,
+                })
             }
-            Err(_) => Ok(()),
-        }
+            Verdict::Undecodable(bad) => {
+                self.summary.damaged += 1;
+                let damage = Damage {
+                    next_offset: Some(bad.next_offset),
+                    ..Damage::of(&bad, false)
+                };
+                let stored = None;
+                Some(Event::Damage { damage, stored })
+            }
+        };
+        event.map_or(Ok(()), |event| (self.sink)(event))
     }
 
     /// A stretch that cannot be read. Where its frames hold from end to end, its entries are told apart; their offsets are counted on, since

@@ -33,6 +33,7 @@ mod read;
 pub mod recovery;
 pub mod segment;
 mod tail_cache;
+pub(crate) mod verify;
 
 pub use cleanup::dirtiness::Dirtiness;
 pub(crate) use config::LogSettings;

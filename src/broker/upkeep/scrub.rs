@@ -76,7 +76,7 @@ impl<F: Fs> Store<F> {
                 .key_at(place)
                 .and_then(|key| self.partitions.get_mut(key))
             {
-                partition.log.recheck(place.offset);
+                SegmentCheck::recheck(&mut partition.log, place.offset);
             }
         }
         self.scrub.state = state;
@@ -180,7 +180,7 @@ impl<F: Fs> Store<F> {
             while let Some(&key) = topic.partitions.get(pass.next.partition as usize) {
                 if let Some(log) = self.partitions.get(key).map(|partition| &partition.log)
                     && pass.next.offset < *pass.end_offset.get_or_insert(log.high_watermark())
-                    && let Some(check) = log.begin_check(pass.next.offset)
+                    && let Some(check) = SegmentCheck::begin(log, pass.next.offset)
                 {
                     return Some(check);
                 }
@@ -195,7 +195,7 @@ impl<F: Fs> Store<F> {
     fn end_piece(&mut self, mut check: SegmentCheck) {
         let key = (self.scrub.state.pass.as_ref()).and_then(|pass| self.key_at(&pass.next));
         if let Some(partition) = key.and_then(|key| self.partitions.get_mut(key))
-            && partition.log.accept_check(&mut check)
+            && check.report_to(&mut partition.log)
             && let Some(pass) = &mut self.scrub.state.pass
         {
             pass.next.offset = check.next_offset();

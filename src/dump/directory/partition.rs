@@ -22,7 +22,7 @@ use crate::storage::segment::log_end::LogEnd;
 use super::problem::{Loss, Rebuild, Remedy};
 use super::{Check, What};
 use crate::dump::Error;
-use crate::dump::segment::{Damage, Event, Segment, Summary, bases};
+use crate::dump::segment::{Damage, Event, Evidence, Segment, Summary, WrongEpochs, bases};
 use crate::ordered::CollectTree;
 
 /// The check of one partition.
@@ -37,8 +37,7 @@ struct Partition<'p, 'c, F: Fs> {
 /// The result of one pass over a segment.
 struct Scan {
     damages: Vec<Damage>,
-    /// The position and the right leader epoch of each batch that has another.
-    wrong_epochs: Vec<(u64, i32)>,
+    wrong_epochs: WrongEpochs,
     summary: Summary,
 }
 
@@ -350,7 +349,7 @@ impl<F: Fs> Partition<'_, '_, F> {
         Ok(Some(summary))
     }
 
-    fn wrong_epochs(&mut self, base: i64, batches: Vec<(u64, i32)>) -> Result<(), Error> {
+    fn wrong_epochs(&mut self, base: i64, batches: WrongEpochs) -> Result<(), Error> {
         let Some(&(position, _)) = batches.first() else {
             return Ok(());
         };
@@ -392,11 +391,11 @@ impl<F: Fs> Partition<'_, '_, F> {
     }
 
     fn look(&self, segment: &Segment) -> Result<Option<Scan>, Error> {
-        let (mut damages, mut wrong_epochs) = (Vec::new(), Vec::new());
+        let mut damages = Vec::new();
         if let Some(summary) = self.earlier_summary(segment) {
             return Ok(Some(Scan {
                 damages,
-                wrong_epochs,
+                wrong_epochs: Vec::new(),
                 summary,
             }));
         }
@@ -405,19 +404,16 @@ impl<F: Fs> Partition<'_, '_, F> {
         let last_base = segment.base.filter(|_| segment.upper.is_none());
         let log_end = last_base
             .and_then(|base| LogEnd::read(fs, &self.dir, base, recovery_point.unwrap_or(0)));
-        let checked = segment.check_against(fs, log_end, pause, &mut |event| {
-            match event {
-                Event::Damage { damage, .. } => damages.push(damage),
-                Event::Batch { position, head, .. } => {
-                    let epoch = self.epochs.as_ref().and_then(|all| all.correction(&head));
-                    wrong_epochs.extend(epoch.map(|epoch| (position, epoch)));
-                }
-                Event::Record { .. } | Event::Remains { .. } => {}
+        let epochs = self.epochs.as_ref();
+        let evidence = Evidence { log_end, epochs };
+        let checked = segment.check_against(fs, evidence, pause, &mut |event| {
+            if let Event::Damage { damage, .. } = event {
+                damages.push(damage);
             }
             Ok(())
         });
         match checked {
-            Ok(summary) => Ok(Some(Scan {
+            Ok((summary, wrong_epochs)) => Ok(Some(Scan {
                 damages,
                 wrong_epochs,
                 summary,

@@ -8,7 +8,6 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use crate::format::Layout;
-use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::{File, Fs, OpenMode, ReadAt, is_out_of_descriptors};
 use crate::storage::data_dir::EpochHistory;
 use crate::storage::log::Log;
@@ -16,6 +15,7 @@ use crate::storage::names::segment_file;
 use crate::storage::segment::index_rows::SCAN_CHUNK_BYTES;
 use crate::storage::segment::walk::{Bounds, Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
+use crate::storage::verify::{Depth, Verdict, Verifier};
 use crate::storage::{OffsetRow, Row};
 
 /// A read error counts as damage once it has happened so often in a row.
@@ -27,11 +27,24 @@ const INDEX_BYTES_MAX: u64 = 16 << 20;
 /// What startup reads at once around a stored finding. It covers the read that failed, if one did.
 const RECHECK_BYTES: u64 = 2 * SCAN_CHUNK_BYTES as u64;
 
+/// The log's id, and the serial of the segment if it is sealed. It changes when the segment is
+/// sealed, replaced or removed, and when its log is reopened.
+type Identity = (u64, Option<u64>);
+
+/// `None` while the segment's name may belong to another file.
+fn identity<F: Fs>(log: &Log<F>, base: i64) -> Option<Identity> {
+    if base == log.active.base {
+        return Some((log.id, None));
+    }
+    let is_renamed = log.renames.files_of(base).is_some();
+    let sealed = log.segments.get(&base).filter(|_| !is_renamed)?;
+    Some((log.id, Some(sealed.serial)))
+}
+
 /// The check of one segment, from some offset to the end that it had when the check began.
 #[derive(Debug)]
 pub(crate) struct SegmentCheck {
-    /// See [`Log::segment_identity`].
-    identity: Option<(u64, Option<u64>)>,
+    identity: Option<Identity>,
     dir: PathBuf,
     offsets: Range<i64>,
     size: u64,
@@ -41,7 +54,7 @@ pub(crate) struct SegmentCheck {
     from_offset: i64,
     rows: Vec<OffsetRow>,
     /// `None` until the segment has been opened.
-    walk: Option<(Layout, Walk)>,
+    walk: Option<Walk>,
     is_done: bool,
     failures: u32,
     last_error: Option<io::Error>,
@@ -50,6 +63,36 @@ pub(crate) struct SegmentCheck {
 }
 
 impl SegmentCheck {
+    /// A check of the segment with `offset`; `None` if readers see nothing from there on.
+    pub(crate) fn begin<F: Fs>(log: &Log<F>, offset: i64) -> Option<Self> {
+        let (offset, published) = (offset.max(log.first_base()), log.marks.published());
+        if offset >= published.offset || log.is_offline() {
+            return None;
+        }
+        let base = log.floor_base(offset);
+        let (upper, size) = match log.segments.get(&base) {
+            Some(sealed) if log.sealed_end(base) <= published.offset => {
+                (log.sealed_end(base), sealed.bytes)
+            }
+            _ => (published.offset, published.position),
+        };
+        Some(Self {
+            identity: identity(log, base),
+            dir: log.dir.clone(),
+            offsets: base..upper,
+            size,
+            must_be_complete: log.may_lack_records(base),
+            epochs: log.epochs.clone(),
+            from_offset: offset,
+            rows: Vec::new(),
+            walk: None,
+            is_done: false,
+            failures: 0,
+            last_error: None,
+            findings: Vec::new(),
+        })
+    }
+
     /// Checks about `bytes` more, and returns how many it has read.
     pub(crate) fn run(&mut self, fs: &impl Fs, bytes: u64) -> u64 {
         let path = segment_file(&self.dir, self.offsets.start, "log");
@@ -80,11 +123,55 @@ impl SegmentCheck {
         }
     }
 
+    /// Moves the findings to the log. Returns false if the segment has changed since the check
+    /// began.
+    pub(crate) fn report_to<F: Fs>(&mut self, log: &mut Log<F>) -> bool {
+        let base = self.offsets.start;
+        if self.identity.is_none() || self.identity != identity(log, base) {
+            return false;
+        }
+        // After a failed sync, the disk is known to lack records that recovery writes again.
+        if log.has_failed() {
+            let durable = log.marks.synced().offset;
+            self.findings.retain(|(_, lost)| lost.start < durable);
+        }
+        if self.failures >= READ_ATTEMPTS
+            && let Some(error) = &self.last_error
+        {
+            log::error!("{}: {base:020}.log cannot be read: {error}", log.label());
+            let position = self.walk.as_ref().map_or(0, Walk::position);
+            let unread = self.next_offset()..self.offsets.end;
+            self.findings.push((position, unread));
+            self.is_done = true;
+        }
+        for (position, lost) in self.findings.drain(..) {
+            if lost.start >= log.earliest || lost.end > log.earliest {
+                log.damage(base, position, lost.start, lost.end);
+            }
+        }
+        true
+    }
+
+    /// Checks at once whether an offset is still damaged.
+    pub(crate) fn recheck<F: Fs>(log: &mut Log<F>, offset: i64) {
+        let Some(mut check) = Self::begin(log, offset) else {
+            return;
+        };
+        // The bound matters only while there is no descriptor.
+        for _ in 0..check.size / RECHECK_BYTES + u64::from(READ_ATTEMPTS) {
+            check.run(&log.context.fs, RECHECK_BYTES);
+            let is_past = check.failures == 0 && check.next_offset() > offset;
+            if !check.report_to(log) || check.is_done || is_past {
+                return;
+            }
+        }
+    }
+
     /// The offset below which everything has been checked.
     pub(crate) fn next_offset(&self) -> i64 {
         match &self.walk {
             _ if self.is_done => self.offsets.end,
-            Some((_, walk)) => walk.expected().max(self.from_offset),
+            Some(walk) => walk.expected().max(self.from_offset),
             None => self.from_offset,
         }
     }
@@ -111,7 +198,7 @@ impl SegmentCheck {
     }
 
     /// Starts at the last intact indexed entry below `from_offset`.
-    fn first_step(&self, window: &mut Window<'_>) -> io::Result<(Layout, Walk)> {
+    fn first_step(&self, window: &mut Window<'_>) -> io::Result<Walk> {
         let (base, upper) = (self.offsets.start, self.offsets.end);
         let detected = detect_bounds(window, base, upper, &self.rows)?;
         let bounds = detected.unwrap_or(Bounds {
@@ -119,32 +206,30 @@ impl SegmentCheck {
             upper,
             layout: Layout::V2,
         });
-        Ok((
-            bounds.layout,
-            Walk::before(bounds, window, &self.rows, self.from_offset)?,
-        ))
+        Walk::before(bounds, window, &self.rows, self.from_offset)
     }
 
     fn advance(&mut self, window: &mut Window<'_>, bytes: u64) -> io::Result<u64> {
-        let Some((layout, walk)) = &mut self.walk else {
+        let Some(walk) = &mut self.walk else {
             return Ok(0);
         };
+        let mut verifier = Verifier::new(walk.layout(), Depth::Epochs(&self.epochs));
         let start = walk.position();
         while !self.is_done && (walk.position() - start < bytes || walk.position() == self.size) {
             match walk.step(window, &self.rows)? {
-                Step::Entry { position, .. } if *layout == Layout::V3 => {
-                    if let Ok(head) = BatchHead::parse(window.slice(position, HEAD_BYTES as u64)?)
-                        && self.epochs.correction(&head).is_some()
+                Step::Entry { position, head } => {
+                    if let Verdict::Batch(batch) = verifier.check(window, position, &head)?
+                        && batch.corrected_epoch.is_some()
                     {
-                        self.findings
-                            .push((position, head.base_offset..head.base_offset));
+                        let offset = batch.head.base_offset;
+                        self.findings.push((position, offset..offset));
                     }
                 }
                 Step::Damage(bad) if bad.offset < bad.next_offset => {
                     self.findings
                         .push((bad.position, bad.offset..bad.next_offset));
                 }
-                Step::Entry { .. } | Step::Damage(_) => {}
+                Step::Damage(_) => {}
                 Step::End => {
                     let missing = walk.expected()..self.offsets.end;
                     if self.must_be_complete && !missing.is_empty() {
@@ -159,91 +244,6 @@ impl SegmentCheck {
 }
 
 impl<F: Fs> Log<F> {
-    /// Changes when a segment is sealed, replaced or removed, and when its log is reopened. `None`
-    /// while its name may belong to another file.
-    fn segment_identity(&self, base: i64) -> Option<(u64, Option<u64>)> {
-        if base == self.active.base {
-            return Some((self.id, None));
-        }
-        let is_renamed = self.renames.files_of(base).is_some();
-        let sealed = self.segments.get(&base).filter(|_| !is_renamed)?;
-        Some((self.id, Some(sealed.serial)))
-    }
-
-    /// A check of the segment with `offset`; `None` if readers see nothing from there on.
-    pub(crate) fn begin_check(&self, offset: i64) -> Option<SegmentCheck> {
-        let (offset, published) = (offset.max(self.first_base()), self.marks.published());
-        if offset >= published.offset || self.is_offline() {
-            return None;
-        }
-        let base = self.floor_base(offset);
-        let (upper, size) = match self.segments.get(&base) {
-            Some(sealed) if self.sealed_end(base) <= published.offset => {
-                (self.sealed_end(base), sealed.bytes)
-            }
-            _ => (published.offset, published.position),
-        };
-        Some(SegmentCheck {
-            identity: self.segment_identity(base),
-            dir: self.dir.clone(),
-            offsets: base..upper,
-            size,
-            must_be_complete: self.may_lack_records(base),
-            epochs: self.epochs.clone(),
-            from_offset: offset,
-            rows: Vec::new(),
-            walk: None,
-            is_done: false,
-            failures: 0,
-            last_error: None,
-            findings: Vec::new(),
-        })
-    }
-
-    /// Records what a check has found. Returns false if its segment has changed since it began.
-    pub(crate) fn accept_check(&mut self, check: &mut SegmentCheck) -> bool {
-        let base = check.offsets.start;
-        if check.identity.is_none() || check.identity != self.segment_identity(base) {
-            return false;
-        }
-        // After a failed sync, the disk is known to lack records that recovery writes again.
-        if self.has_failed() {
-            let durable = self.marks.synced().offset;
-            check.findings.retain(|(_, lost)| lost.start < durable);
-        }
-        if check.failures >= READ_ATTEMPTS
-            && let Some(error) = &check.last_error
-        {
-            log::error!("{}: {base:020}.log cannot be read: {error}", self.label());
-            let position = check.walk.as_ref().map_or(0, |(_, walk)| walk.position());
-            check
-                .findings
-                .push((position, check.next_offset()..check.offsets.end));
-            check.is_done = true;
-        }
-        for (position, lost) in check.findings.drain(..) {
-            if lost.start >= self.earliest || lost.end > self.earliest {
-                self.damage(base, position, lost.start, lost.end);
-            }
-        }
-        true
-    }
-
-    /// Checks at once whether an offset is still damaged.
-    pub(crate) fn recheck(&mut self, offset: i64) {
-        let Some(mut check) = self.begin_check(offset) else {
-            return;
-        };
-        // The bound matters only while there is no descriptor.
-        for _ in 0..check.size / RECHECK_BYTES + u64::from(READ_ATTEMPTS) {
-            check.run(&self.context.fs, RECHECK_BYTES);
-            let is_past = check.failures == 0 && check.next_offset() > offset;
-            if !self.accept_check(&mut check) || check.is_done || is_past {
-                return;
-            }
-        }
-    }
-
     /// The first offset of each damaged stretch that startup, a reader or a check has met.
     pub(crate) fn damaged_offsets(&self) -> impl Iterator<Item = i64> {
         let first_base = self.first_base();

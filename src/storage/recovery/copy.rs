@@ -1,11 +1,10 @@
-//! What a backup does to the copy of a partition that a broker was writing.
+//! Recovery for backups: checks and indexes the copy of a partition that a broker was writing.
 
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
 use crate::format::Layout;
-use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::{File, Fs, OpenMode, ReadAt};
 use crate::storage::data_dir::append_times::AppendTimes;
 use crate::storage::data_dir::{EpochHistory, replace};
@@ -17,6 +16,7 @@ use crate::storage::segment::salvage::{extend_index, has_intact_entries};
 use crate::storage::segment::sparse_index::encode;
 use crate::storage::segment::walk::{Bounds, Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
+use crate::storage::verify::{Depth, Verdict, Verifier};
 use crate::storage::{Error, LogConfig, OffsetRow};
 
 /// The rebuilt indexes of a segment.
@@ -28,7 +28,8 @@ pub(crate) struct Indexes {
     pub(crate) last_hole: Option<i64>,
 }
 
-/// Indexes a segment that may hold `offsets`. Readers and `repair` find the records after damage only through the index.
+/// Indexes a segment that may hold `offsets`. Searches damaged ranges for intact records, because
+/// readers and `repair` find those only through the index.
 pub(crate) fn intact_indexes<F: Fs>(
     fs: &F,
     path: &Path,
@@ -132,7 +133,8 @@ pub(crate) struct Checked {
     pub(crate) is_damaged: bool,
 }
 
-/// Continues a check up to `length`. With `may_be_torn`, bad bytes that no good record follows are left for the next check.
+/// Continues a check of headers and checksums up to `length`. With `may_be_torn`, damage that no
+/// intact record follows may be an unfinished write, and is left for the next check.
 pub(crate) fn check_records(
     log: &dyn ReadAt,
     base: i64,
@@ -146,11 +148,7 @@ pub(crate) fn check_records(
     let mut window = Window::new(log, length, SCAN_CHUNK_BYTES, Vec::new());
     let no_index: Vec<OffsetRow> = Vec::new();
     if let Some(layout) = window.layout_at(checked.position)? {
-        let bounds = Bounds {
-            base,
-            upper: i64::MAX,
-            layout,
-        };
+        let bounds = Bounds::open_ended(base, layout);
         let mut walk = Walk::new(bounds, checked.position, checked.next_offset.max(base));
         while let Step::Entry { position, head } = walk.step(&mut window, &no_index)? {
             checked.has_gaps |= head.first_offset != checked.next_offset.max(base);
@@ -158,6 +156,7 @@ pub(crate) fn check_records(
             checked.position = position + u64::from(head.length);
             checked.next_offset = walk.expected();
         }
+        // An intact entry after the damage rules out an unfinished write.
         checked.is_damaged = walk.next_entry(&mut window, &no_index)?.is_some();
     }
     if checked.position < length && !checked.is_damaged {
@@ -180,20 +179,15 @@ pub(crate) fn is_provably_intact(
     let Some(layout @ (Layout::V2 | Layout::V3)) = window.layout_at(0)? else {
         return Ok(false);
     };
-    let bounds = Bounds {
-        base,
-        upper: i64::MAX,
-        layout,
-    };
     let no_index: Vec<OffsetRow> = Vec::new();
-    let (mut walk, mut offset, mut end) = (Walk::new(bounds, 0, base), base, 0);
+    let mut walk = Walk::new(Bounds::open_ended(base, layout), 0, base);
+    let mut verifier = Verifier::new(layout, Depth::ExactEpochs(epochs));
+    let (mut offset, mut end) = (base, 0);
     while let Step::Entry { position, head } = walk.step(&mut window, &no_index)? {
-        if layout == Layout::V3 {
-            let expected = (offset, epochs.epoch_at(offset));
-            let batch = BatchHead::parse(window.slice(position, HEAD_BYTES as u64)?);
-            if !batch.is_ok_and(|batch| (batch.base_offset, batch.leader_epoch) == expected) {
-                return Ok(false);
-            }
+        match verifier.check(&mut window, position, &head)? {
+            Verdict::Record => {}
+            Verdict::Batch(it) if head.first_offset == offset && it.corrected_epoch.is_none() => {}
+            Verdict::Batch(_) | Verdict::Undecodable(_) => return Ok(false),
         }
         (offset, end) = (walk.expected(), position + u64::from(head.length));
     }

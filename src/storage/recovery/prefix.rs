@@ -1,4 +1,7 @@
-//! Checks and indexes a segment while it is downloaded, so that a takeover need not read it.
+//! Checks and indexes a segment while a standby downloads it, so that a takeover need not read it.
+//!
+//! Leader epochs are only collected here. The takeover compares them with the history, through
+//! [`IntactPrefix::agrees_with`].
 
 use std::collections::HashMap;
 use std::io;
@@ -6,14 +9,14 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::batch::{self, STORED_UNPACKED_BYTES_MAX};
-use crate::format::{Content, Layout};
+use crate::format::batch::BatchHead;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::EpochHistory;
 use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES};
 use crate::storage::segment::sparse_index::encode;
 use crate::storage::segment::walk::{Bounds, Walk};
 use crate::storage::segment::window::Window;
+use crate::storage::verify::{Depth, Verdict, Verifier};
 use crate::storage::{LogConfig, OffsetRow, Row, TimeRow};
 
 /// The segments that are intact and indexed up to their ends, by the paths of their logs.
@@ -78,19 +81,23 @@ impl IntactPrefix {
         let Some(layout) = window.layout_at(0)? else {
             return Ok(prefix);
         };
-        let bounds = Bounds {
-            base,
-            upper: i64::MAX,
-            layout,
-        };
         let interval = LogConfig::default().index_interval_bytes;
         let no_index: Vec<OffsetRow> = Vec::new();
         prefix.end_offset = prefix.end_offset.max(base);
+        let bounds = Bounds::open_ended(base, layout);
         let mut walk = Walk::new(bounds, prefix.bytes, prefix.end_offset);
+        let mut verifier = Verifier::new(layout, Depth::Records);
         while prefix.bytes < length
             && let Ok(head) = walk.next_intact(&mut window, &no_index)?
-            && prefix.count_records(layout, window.entry(prefix.bytes, &head)?)
         {
+            match verifier.check(&mut window, prefix.bytes, &head)? {
+                Verdict::Record => prefix.records += 1,
+                Verdict::Batch(batch) => {
+                    prefix.records += batch.record_count();
+                    prefix.note_epoch(&batch.head);
+                }
+                Verdict::Undecodable(_) => break,
+            }
             builder.note(base, prefix.bytes, &head, interval, false);
             prefix.has_gaps |= head.first_offset > prefix.end_offset;
             (prefix.bytes, prefix.end_offset) = (walk.position(), walk.expected());
@@ -131,31 +138,18 @@ impl IntactPrefix {
         })
     }
 
-    /// Returns false if the records of the entry cannot be decoded.
-    fn count_records(&mut self, layout: Layout, entry: &[u8]) -> bool {
-        match layout.content(entry) {
-            Ok((_, Content::Record(_))) => self.records += 1,
-            Ok((_, Content::Batch { head, bytes, .. })) => {
-                let mut buffer = Vec::new();
-                match batch::records(bytes, &mut buffer, STORED_UNPACKED_BYTES_MAX) {
-                    Ok(_) if head.attributes.is_control() => {}
-                    Ok(records) => self.records += records.len() as u64,
-                    Err(_) => return false,
-                }
-                match self.epochs.last_mut() {
-                    Some(run) if run.epoch == head.leader_epoch => run.last = head.base_offset,
-                    _ => self.epochs.push(EpochRun {
-                        epoch: head.leader_epoch,
-                        first: head.base_offset,
-                        last: head.base_offset,
-                    }),
-                }
-            }
-            Err(_) => return false,
+    fn note_epoch(&mut self, head: &BatchHead) {
+        match self.epochs.last_mut() {
+            Some(run) if run.epoch == head.leader_epoch => run.last = head.base_offset,
+            _ => self.epochs.push(EpochRun {
+                epoch: head.leader_epoch,
+                first: head.base_offset,
+                last: head.base_offset,
+            }),
         }
-        true
     }
 
+    /// Restores the index builder to where the last call left it.
     fn builder(&self) -> RowBuilder {
         let offset = |(relative, position): (u32, u32)| OffsetRow { relative, position };
         let time = |(timestamp, relative): (i64, u32)| TimeRow {

@@ -1,4 +1,4 @@
-//! Doing what a plan says: damaged bytes go to `.damaged` files, the undamaged entries to a new log.
+//! Carries out a plan: damaged bytes go to `.damaged` files, and intact entries to a new segment.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,13 +18,14 @@ use crate::storage::segment::index_rows::{
     RowBuilder, SCAN_CHUNK_BYTES, read_rows, sealed_indexes,
 };
 use crate::storage::segment::output::{Output, make_durable};
-use crate::storage::segment::walk::{Step, Walk, detect_bounds};
+use crate::storage::segment::walk::{Walk, detect_bounds};
 use crate::storage::segment::window::Window;
 
-/// Does what a plan says. The caller holds the data directory's lock. Gives the names of the files that hold what was moved aside.
+/// Carries out a plan, and returns the `.damaged` files that it made. The caller holds the data
+/// directory's lock.
 ///
 /// # Errors
-/// `Io`; what is not done yet can be planned and done anew.
+/// `Io`. A new plan then has what remains to be done.
 pub fn apply<F: Fs>(
     context: &LogContext<F>,
     dir: &Path,
@@ -34,46 +35,26 @@ pub fn apply<F: Fs>(
     if plan.goes_on_at.is_some() {
         make_directory(fs, dir)?;
     }
-    // First: a segment that is replaced below gets a manifest with such a name.
-    let mut aside = rename_aside(fs, dir, &plan.strange)?;
+    // This comes first, because replacing a segment creates a manifest with the same name.
+    let mut quarantined = quarantine_manifests(fs, dir, &plan.strange)?;
     if plan.has_bad_producers {
         remove_if_there(fs, &dir.join(PRODUCERS))?;
     }
     let mut cleaned = Cleaned::read(fs, dir);
     if plan.makes_gaps() && (cleaned.accept_losses() || !cleaned.is_there()) {
-        // From here on a missing offset is no loss that a reader is to be told of: before one is missing, or a repair that is cut short
-        // would leave a log that nobody can read past the gap.
+        // With this file, readers skip gaps. It must be durable before the first gap is, or an
+        // interrupted repair would leave a log that cannot be read past that gap.
         cleaned.write(&context.checkpoints, dir)?;
     }
     for segment in &plan.segments {
-        let path = segment_file(dir, segment.base, "log");
-        if segment.damaged.is_empty()
-            && segment.in_doubt.is_empty()
-            && segment.losses.iter().all(|loss| loss.restore.is_none())
+        if !segment.damaged.is_empty()
+            || !segment.in_doubt.is_empty()
+            || segment.losses.iter().any(|loss| loss.restore.is_some())
         {
-            if segment.indexes_are_wrong {
-                sealed_indexes(fs, &segment.name(dir))
-                    .map_err(Error::io("rebuild indexes", &path))?;
-            }
-            continue;
-        }
-        let mut copies = Vec::new();
-        let result = copy_aside(fs, dir, segment, &mut copies)
-            .map_err(Error::io("move damage aside", &path));
-        if let Err(error) =
-            result.and_then(|()| announce_undamaged(context, dir, segment, &mut copies))
-        {
-            // The log keeps these bytes, and the next repair copies them again. Were it announced still, the copies would soon be all that is left of them.
-            replace::withdraw(fs, dir, segment.base)?;
-            for copy in copies {
-                remove_if_there(fs, &copy)?;
-            }
-            return Err(error);
-        }
-        aside.append(&mut copies);
-        replace::finish(fs, dir, &[segment.base])?;
-        for old in replace::old_names(dir, &[segment.base]) {
-            remove_if_there(fs, &old)?;
+            quarantined.extend(replace_segment(fs, dir, segment)?);
+        } else if segment.indexes_are_wrong {
+            let path = segment_file(dir, segment.base, "log");
+            sealed_indexes(fs, &segment.name(dir)).map_err(Error::io("rebuild indexes", &path))?;
         }
     }
     if plan.segments.iter().any(SegmentPlan::affects_transactions) {
@@ -85,10 +66,51 @@ pub fn apply<F: Fs>(
             .map_err(Error::io("create", &path))?;
     }
     fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
-    Ok(aside)
+    Ok(quarantined)
 }
 
-/// Has the next start rebuild the transaction indexes from the log. The empty files tell it that there are transactions.
+/// Replaces a segment by one with its intact entries. Returns the new `.damaged` files.
+fn replace_segment<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    segment: &SegmentPlan,
+) -> Result<Vec<PathBuf>, Error> {
+    let mut quarantined = Vec::new();
+    if let Err(error) = prepare_replacement(fs, dir, segment, &mut quarantined) {
+        // The segment keeps its bytes, and the next repair copies them again. The manifest must go
+        // before the copies, because startup would otherwise complete the replacement.
+        replace::withdraw(fs, dir, segment.base)?;
+        for copy in quarantined {
+            remove_if_there(fs, &copy)?;
+        }
+        return Err(error);
+    }
+    replace::finish(fs, dir, &[segment.base])?;
+    for old in replace::old_names(dir, &[segment.base]) {
+        remove_if_there(fs, &old)?;
+    }
+    Ok(quarantined)
+}
+
+/// Makes the copies of the damage and the new segment durable, and then writes the manifest that
+/// commits the replacement.
+fn prepare_replacement<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    segment: &SegmentPlan,
+    quarantined: &mut Vec<PathBuf>,
+) -> Result<(), Error> {
+    let path = |suffix| segment_file(dir, segment.base, suffix);
+    copy_damage(fs, dir, segment, quarantined)
+        .map_err(Error::io("move damage aside", &path("log")))?;
+    let rows = write_intact(fs, dir, segment, quarantined)
+        .map_err(Error::io("write", &path("log.cleaned")))?;
+    make_durable(fs, dir, segment.base, &rows)?;
+    replace::announce(fs, dir, &[(segment.base, segment.size)])
+}
+
+/// Makes the next startup rebuild the transaction indexes from the log. The empty files tell it
+/// that there are transactions.
 fn reset_txn_indexes<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
     remove_if_there(fs, &dir.join(PRODUCERS))?;
     let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
@@ -111,31 +133,35 @@ fn make_directory<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
     fs.sync_dir(root).map_err(Error::io("fsync", root))
 }
 
-/// Gives each file a free `.damaged` name, durably.
-fn rename_aside<F: Fs>(fs: &F, dir: &Path, files: &[(i64, String)]) -> Result<Vec<PathBuf>, Error> {
-    let mut aside = Vec::new();
+/// Durably renames damaged `.replace` files to free `.damaged` names.
+fn quarantine_manifests<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    files: &[(i64, String)],
+) -> Result<Vec<PathBuf>, Error> {
+    let mut renamed = Vec::new();
     for (base, name) in files {
         let from = dir.join(name);
         let to = free_name(fs, &segment_file(dir, *base, "damaged"));
         let to = to.map_err(Error::io("look-up", &from))?;
         fs.rename(&from, &to).map_err(Error::io("rename", &from))?;
-        aside.push(to);
+        renamed.push(to);
     }
     fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
-    Ok(aside)
+    Ok(renamed)
 }
 
-/// Copies every damaged stretch to a file of its own, durably.
-fn copy_aside<F: Fs>(
+/// Durably copies each damaged range to a file of its own.
+fn copy_damage<F: Fs>(
     fs: &F,
     dir: &Path,
     segment: &SegmentPlan,
-    aside: &mut Vec<PathBuf>,
+    quarantined: &mut Vec<PathBuf>,
 ) -> io::Result<()> {
     let log = fs.open(&segment_file(dir, segment.base, "log"), OpenMode::Read)?;
     for range in &segment.damaged {
         let (path, file) = create_beside(fs, dir, segment.base, "damaged")?;
-        aside.push(path);
+        quarantined.push(path);
         let bytes = range.position..range.next_position;
         if copy(&log, &file, bytes.clone())? < bytes.end - bytes.start {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -145,24 +171,9 @@ fn copy_aside<F: Fs>(
     fs.sync_dir(dir)
 }
 
-/// Writes the undamaged entries anew, and announces that they replace the segment.
-fn announce_undamaged<F: Fs>(
-    context: &LogContext<F>,
-    dir: &Path,
-    segment: &SegmentPlan,
-    quarantined: &mut Vec<PathBuf>,
-) -> Result<(), Error> {
-    let fs = &context.fs;
-    let base = segment.base;
-    let path = segment_file(dir, base, "log.cleaned");
-    let rows = write_undamaged(fs, dir, segment, quarantined).map_err(Error::io("write", &path))?;
-    make_durable(fs, dir, base, &rows)?;
-    replace::announce(fs, dir, &[(base, segment.size)])
-}
-
-/// Writes the undamaged entries to `.log.cleaned`, and makes their index rows. Batches in doubt go
-/// to one `.damaged` file instead.
-fn write_undamaged<F: Fs>(
+/// Writes the intact entries and the restored markers to `.log.cleaned`, and returns their index
+/// entries. The batches of transactions in doubt go to one `.damaged` file instead.
+fn write_intact<F: Fs>(
     fs: &F,
     dir: &Path,
     segment: &SegmentPlan,
@@ -174,7 +185,7 @@ fn write_undamaged<F: Fs>(
     let mut output = Output::create(fs, &segment_file(dir, base, "log.cleaned"), base)?;
     let mut window = Window::new(&log, segment.size, SCAN_CHUNK_BYTES, Vec::new());
     let mut losses = segment.losses.iter().peekable();
-    let mut restore_below = |end: i64, output: &mut Output<F>| {
+    let mut restore_markers_below = |end: i64, output: &mut Output<F>| {
         while let Some(loss) = losses.next_if(|loss| loss.offset < end) {
             if let Some(marker) = loss.marker()
                 && let Ok(head) = entry_head(&marker)
@@ -185,6 +196,7 @@ fn write_undamaged<F: Fs>(
         }
         io::Result::Ok(())
     };
+    // A walk accepts an undecodable batch, but the plan lists it.
     let is_damaged = |at| {
         segment
             .damaged
@@ -199,24 +211,21 @@ fn write_undamaged<F: Fs>(
     }
     if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &rows)? {
         let mut walk = Walk::new(bounds, 0, base);
-        loop {
-            match walk.step(&mut window, &rows)? {
-                Step::Entry { position, head } if !is_damaged(position) => {
-                    restore_below(head.first_offset, &mut output)?;
-                    let entry = window.entry(position, &head)?;
-                    if let Some(file) = &in_doubt
-                        && bounds.layout == Layout::V3
-                        && let Ok(batch) = BatchHead::parse(entry)
-                        && segment.in_doubt.iter().any(|doubt| doubt.includes(&batch))
-                    {
-                        file.write_all_at(entry, file.len()?)?;
-                        continue;
-                    }
-                    output.note(0, &head, INTERVAL_BYTES);
-                    output.push(entry)?;
-                }
-                Step::Entry { .. } | Step::Damage(_) => {}
-                Step::End => break,
+        while let Some((position, head)) = walk.next_entry(&mut window, &rows)? {
+            if is_damaged(position) {
+                continue;
+            }
+            restore_markers_below(head.first_offset, &mut output)?;
+            let entry = window.entry(position, &head)?;
+            if let Some(file) = &in_doubt
+                && bounds.layout == Layout::V3
+                && let Ok(batch) = BatchHead::parse(entry)
+                && segment.in_doubt.iter().any(|doubt| doubt.includes(&batch))
+            {
+                file.write_all_at(entry, file.len()?)?;
+            } else {
+                output.note(0, &head, INTERVAL_BYTES);
+                output.push(entry)?;
             }
         }
     }
@@ -224,7 +233,7 @@ fn write_undamaged<F: Fs>(
         file.sync_data()?;
         fs.sync_dir(dir)?;
     }
-    restore_below(i64::MAX, &mut output)?;
+    restore_markers_below(i64::MAX, &mut output)?;
     output.write()?;
     // Failed writes are reported on this handle.
     output.log.sync_data()?;

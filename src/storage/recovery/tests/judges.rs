@@ -16,7 +16,7 @@ use crate::storage::data_dir::{Checkpoints, DataDir};
 use crate::storage::recovery::copy::{self, Checked};
 use crate::storage::recovery::prefix::IntactPrefix;
 use crate::storage::{BatchLimits, Error, FsyncPolicy, Log, LogContext, StartFrom};
-use crate::storage::{repair, sync_opened};
+use crate::storage::{SegmentCheck, repair, sync_opened};
 
 type Disk = FaultFs<MemFs>;
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -47,10 +47,10 @@ fn broker(fs: &Disk, fixture: &Fixture, out: &mut String) -> Outcome {
     read_all(&mut start(fs, fixture, out)?, out)?;
     let mut log = start(fs, fixture, out)?;
     let mut offset = 0;
-    while let Some(mut check) = log.begin_check(offset) {
+    while let Some(mut check) = SegmentCheck::begin(&log, offset) {
         while !check.is_done() {
             check.run(fs, 700);
-            let is_accepted = log.accept_check(&mut check);
+            let is_accepted = check.report_to(&mut log);
             note(out, "scrubbed", (is_accepted, check.next_offset()));
         }
         offset = check.next_offset();
