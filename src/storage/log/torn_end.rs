@@ -1,4 +1,7 @@
-//! Putting the torn end of the last segment aside, and cutting it off.
+//! Truncates the torn write that recovery found at the end of the active segment.
+//!
+//! The bytes are first copied to a `.torn` file. No append is accepted until the copy and then the
+//! truncation are durable.
 
 #![forbid(unsafe_code)]
 
@@ -15,11 +18,28 @@ use crate::storage::data_dir::torn::{copy, create_beside};
 use crate::storage::names::INTACT_TORN;
 use crate::storage::segment::salvage::has_intact_entries;
 
-/// Milliseconds until a cut is tried again that found the disk full.
+/// Milliseconds until a copy that found the disk full is tried again.
 const RETRY_MS: i64 = 1000;
 
-/// Makes durable what a start has changed in these logs, and cuts their torn ends off. Each by itself would need several syncs; together they need two.
-/// What fails is in the log, and an append tries again or is refused.
+impl<F: Fs> Log<F> {
+    /// Truncates the torn write, if there is one. On a full disk nothing changes, and a later
+    /// append tries again.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(in crate::storage) fn cut_pending(&mut self, now_ms: i64) -> Result<(), Error> {
+        if self.pending_cut.is_none() {
+            return Ok(());
+        }
+        copy_torn_write(self, now_ms, true)?;
+        truncate(self, true)?;
+        resume_appends(self, now_ms)
+    }
+}
+
+/// Makes durable what startup has changed in these logs, and truncates their torn writes. Each log
+/// by itself would need several syncs; together they need two. Failures are logged, and an append
+/// then tries again or is refused.
 pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, now_ms: i64) {
     let sync_all = |logs: &mut [&mut Log<F>]| {
         if let Err(error) = fs.sync_all(data_dir) {
@@ -28,36 +48,79 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
             }
         }
     };
-    let note = |result: Result<(), Error>| {
+    let succeeds = |result: Result<(), Error>| {
         if let Err(error) = &result {
             log::error!("{error}; appends wait for that");
         }
         result.is_ok()
     };
-    let is_torn = |log: &&mut Log<F>| log.pending_cut.is_some();
-    let is_aside: Vec<bool> = logs
+    let is_copied: Vec<bool> = logs
         .iter_mut()
-        .map(|log| is_torn(log) && note(log.put_aside(now_ms, false)))
+        .map(|log| log.pending_cut.is_some() && succeeds(copy_torn_write(log, now_ms, false)))
         .collect();
     sync_all(&mut logs);
-    let torn = logs.into_iter().zip(is_aside);
+    let torn = logs.into_iter().zip(is_copied);
     let mut torn: Vec<_> = torn
-        .filter_map(|(log, is_aside)| is_aside.then_some(log))
+        .filter_map(|(log, is_copied)| is_copied.then_some(log))
         .collect();
-    torn.retain_mut(|log| log.health.takes_appends() && note(log.cut_off(false)));
+    torn.retain_mut(|log| log.health.takes_appends() && succeeds(truncate(log, false)));
     if !torn.is_empty() {
         sync_all(&mut torn);
     }
     for log in torn {
         if log.health.takes_appends() {
-            note(log.end_cut(now_ms));
+            succeeds(resume_appends(log, now_ms));
         }
     }
 }
 
-/// Copies a segment from `position` on to a new `.torn` file, durably with `syncs`. The broker never reads it.
+/// Without `syncs`, the caller makes the copy durable.
+fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: bool) -> Result<(), Error> {
+    let label = log.label();
+    let Some(cut) = &mut log.pending_cut else {
+        return Ok(());
+    };
+    let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
+    let copied = if cut.tried_ms.is_some_and(is_recent) {
+        // An attempt copies until the disk is full, which is too slow for each append.
+        Err(io::ErrorKind::StorageFull.into())
+    } else {
+        cut.tried_ms = Some(now_ms);
+        let (context, segment) = (&*log.context, (&*log.dir, log.active.base));
+        let file = log.active.log.get();
+        file.and_then(|file| quarantine(context, &label, segment, &file, cut.position, syncs))
+    };
+    copied.map_err(|error| log.active_error("quarantine the torn write", error))
+}
+
+/// Call it once the copy is durable.
+fn truncate<F: Fs>(log: &mut Log<F>, syncs: bool) -> Result<(), Error> {
+    let Some(cut) = log.pending_cut else {
+        return Ok(());
+    };
+    let file = &log.active.log;
+    let result = file.set_len(cut.position);
+    let result = result.and_then(|()| if syncs { file.sync_data() } else { Ok(()) });
+    if let Err(error) = &result {
+        log.turn_read_only("truncate a torn write", error);
+    }
+    result.map_err(|error| log.active_error("cut", error))
+}
+
+/// Call it once the truncation is durable.
+fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
+    log.pending_cut = None;
+    if log.active.must_roll {
+        log.roll(now_ms, true)?;
+    }
+    Ok(())
+}
+
+/// Copies a segment from `position` on to a new `.torn` file, durably with `syncs`. The broker
+/// never reads that file.
 ///
-/// Intact records in it may have been acknowledged, if the disk has damaged a synced sector. The file's name records that it has some.
+/// Intact records in it may have been acknowledged, if the disk has damaged a synced sector. The
+/// file's name records that it has some.
 pub(in crate::storage) fn quarantine<F: Fs>(
     context: &LogContext<F>,
     label: &str,
@@ -91,61 +154,4 @@ pub(in crate::storage) fn quarantine<F: Fs>(
         context.note_intact_torn(path);
     }
     Ok(())
-}
-
-impl<F: Fs> Log<F> {
-    /// Copies the torn end to a `.torn` file and cuts it off. On a full disk nothing changes, and a later append tries again.
-    ///
-    /// # Errors
-    /// `Io` where it failed.
-    pub(in crate::storage) fn cut_pending(&mut self, now_ms: i64) -> Result<(), Error> {
-        if self.pending_cut.is_none() {
-            return Ok(());
-        }
-        self.put_aside(now_ms, true)?;
-        self.cut_off(true)?;
-        self.end_cut(now_ms)
-    }
-
-    /// Copies the torn end to the first free `.torn` name; durably with `syncs`.
-    fn put_aside(&mut self, now_ms: i64, syncs: bool) -> Result<(), Error> {
-        let label = self.label();
-        let Some(cut) = &mut self.pending_cut else {
-            return Ok(());
-        };
-        let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
-        let copied = if cut.tried_ms.is_some_and(is_recent) {
-            // A try copies until the disk is full: too slow for each append.
-            Err(io::ErrorKind::StorageFull.into())
-        } else {
-            cut.tried_ms = Some(now_ms);
-            let (context, segment) = (&*self.context, (&*self.dir, self.active.base));
-            let log = self.active.log.get();
-            log.and_then(|log| quarantine(context, &label, segment, &log, cut.position, syncs))
-        };
-        copied.map_err(|error| self.active_error("quarantine the torn write", error))
-    }
-
-    /// Cuts off the torn end, whose copy is durable.
-    fn cut_off(&mut self, syncs: bool) -> Result<(), Error> {
-        let Some(cut) = self.pending_cut else {
-            return Ok(());
-        };
-        let log = &self.active.log;
-        let cut_off = log.set_len(cut.position);
-        let cut_off = cut_off.and_then(|()| if syncs { log.sync_data() } else { Ok(()) });
-        if let Err(error) = &cut_off {
-            self.turn_read_only("truncate a torn write", error);
-        }
-        cut_off.map_err(|error| self.active_error("cut", error))
-    }
-
-    /// Takes appends again, now that the cut is durable.
-    fn end_cut(&mut self, now_ms: i64) -> Result<(), Error> {
-        self.pending_cut = None;
-        if self.active.must_roll {
-            self.roll(now_ms, true)?;
-        }
-        Ok(())
-    }
 }

@@ -117,9 +117,9 @@ fn segment_end<F: Fs>(fs: &F, name: SealedName<'_>) -> io::Result<i64> {
         is_last: false,
         may_be_short: false,
         unsynced_from: None,
-        new_layout: LogConfig::default().record_version,
+        default_layout: LogConfig::default().record_version,
     };
-    Ok(scan.run(&log)?.end)
+    Ok(scan.run(&log)?.end_offset)
 }
 
 fn upgrade_partition<F: Fs>(fs: &F, dir: &Path) -> io::Result<()> {

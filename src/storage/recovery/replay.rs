@@ -1,0 +1,158 @@
+//! Replays stored batches into the state of transactions, for startup and for an index rebuild.
+
+use std::io;
+use std::ops::ControlFlow;
+
+use super::txn_audit::{Audit, audit};
+use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::{DecodeError, Layout};
+use crate::fs::Fs;
+use crate::record::TxnOutcome;
+use crate::storage::Error;
+use crate::storage::log::Log;
+use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
+use crate::storage::segment::walk::{Step, Stretch, Walk};
+
+/// What a replay finds in a segment.
+pub(super) enum Replayed<'a> {
+    /// An intact batch, with its bytes.
+    Batch(&'a BatchHead, &'a [u8]),
+    /// Offsets that are damaged or missing.
+    Lost(Stretch),
+}
+
+/// Visits a segment's batches from the offset `from` on, until `visit` breaks. Returns their bytes.
+/// A segment of another record format is read only if damage hides its format, or if
+/// transactions are open.
+pub(super) fn replay_segment<F: Fs>(
+    log: &mut Log<F>,
+    base: i64,
+    from: i64,
+    has_open_transactions: bool,
+    mut visit: impl FnMut(&Log<F>, Replayed<'_>) -> io::Result<ControlFlow<()>>,
+) -> Result<u64, Error> {
+    log.with_log_view(base, |log, view, window| {
+        let bounds = view.bounds;
+        if bounds.layout != Layout::V3
+            && !has_open_transactions
+            && bounds.good_head(window, 0, bounds.base)?.is_ok()
+        {
+            return Ok(0);
+        }
+        let (mut walk, mut bytes) = (Walk::before(bounds, window, view.index, from)?, 0);
+        loop {
+            let flow = match walk.step(window, view.index)? {
+                Step::Entry { position, head }
+                    if bounds.layout == Layout::V3 && head.first_offset >= from =>
+                {
+                    let batch = window.entry(position, &head)?;
+                    let Ok(head) = BatchHead::parse(batch) else {
+                        continue;
+                    };
+                    bytes += u64::from(head.length);
+                    visit(log, Replayed::Batch(&head, batch))?
+                }
+                // A batch that a power cut damaged is not stored: its producer may resend it.
+                Step::Damage(bad) if bad.next_offset > bad.offset.max(from) => {
+                    visit(log, Replayed::Lost(bad))?
+                }
+                Step::Entry { .. } | Step::Damage(_) => continue,
+                Step::End => break,
+            };
+            if flow.is_break() {
+                return Ok(bytes);
+            }
+        }
+        if walk.expected().max(from) < bounds.upper && log.may_lack_records(bounds.base) {
+            let missing = Stretch {
+                position: view.limit,
+                offset: walk.expected(),
+                next_offset: bounds.upper,
+                next_position: view.limit,
+                error: DecodeError::Incomplete(HEAD_BYTES as u64),
+            };
+            return visit(log, Replayed::Lost(missing)).map(|_| bytes);
+        }
+        Ok(bytes)
+    })
+}
+
+impl Transactions {
+    /// Applies a stored batch of `log`. An abort goes to the index of the segment `base`.
+    pub(super) fn replay<F: Fs>(
+        &mut self,
+        log: &Log<F>,
+        base: i64,
+        head: &BatchHead,
+        batch: &[u8],
+    ) {
+        if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
+            self.apply(event);
+            self.publish(log.marks.durable().offset);
+            if log.health.may_change_files() {
+                self.write_indexes(&log.context, &log.dir);
+            }
+        }
+    }
+
+    /// Applies the markers that `repair` would restore in a damaged range, and holds back the
+    /// transactions whose outcome is unknown. The first call stores its audit in `audited`.
+    pub(super) fn replay_lost<F: Fs>(
+        &mut self,
+        log: &Log<F>,
+        base: i64,
+        bad: &Stretch,
+        audited: &mut Option<Audit>,
+    ) -> io::Result<()> {
+        let found = match audited {
+            Some(found) => found,
+            None => audited.insert(audit(&log.context.fs, &log.dir, log.marks.next(), true)?),
+        };
+        let lost = bad.offset..bad.next_offset;
+        for doubt in found
+            .in_doubt
+            .values()
+            .filter(|doubt| doubt.is_caused_by(&lost))
+        {
+            let (id, offsets) = (doubt.txn.producer.id, doubt.offsets());
+            if offsets.end > log.earliest {
+                log::error!(
+                    "{}: the outcome of the transaction of producer {id} is unknown, so readers of \
+                     committed records stop at offset {}; stop the broker and run \
+                     `mini-broker repair DIR`, with `--from BACKUP` if you have one",
+                    log.label(),
+                    offsets.start
+                );
+                self.hold_back(offsets);
+            }
+            // Otherwise it may still be running, and needs its marker from the coordinator.
+            if doubt.has_ended {
+                self.close_without_outcome(id);
+            }
+        }
+        for loss in found
+            .losses
+            .iter()
+            .filter(|loss| lost.contains(&loss.offset))
+        {
+            let what = match loss.restore {
+                Some(TxnOutcome::Commit) => "lost its marker and counts as committed",
+                Some(TxnOutcome::Abort) => "lost its marker and counts as aborted",
+                None => "may have lost records or its marker",
+            };
+            log::error!(
+                "{} is damaged at offset {}: the transaction of producer {} from offset {} {what}",
+                log.label(),
+                loss.offset,
+                loss.txn.producer.id,
+                loss.txn.first_offset
+            );
+            if let Some(marker) = loss.marker()
+                && let Ok(head) = BatchHead::parse(&marker)
+            {
+                self.replay(log, base, &head, &marker);
+            }
+        }
+        Ok(())
+    }
+}
