@@ -45,8 +45,8 @@ impl<F: Fs> Log<F> {
         let path = segment_file(self.dir(), 0, "probe.deleted");
         let file = probe(&self.context.fs, &path, failed.bytes.max(PROBE_BYTES))?;
         if failed.exceeds_file_size_limit {
-            let end = self.active.written.bytes + failed.bytes;
-            file.set_len(end.min(self.active.size_limit))?;
+            let end = self.segments.active.written.bytes + failed.bytes;
+            file.set_len(end.min(self.segments.active.size_limit))?;
         }
         self.health.failed_write = FailedWrite::default();
         Ok(())

@@ -45,8 +45,8 @@ impl<F: Fs> Log<F> {
         }
         let (config, mut base) = (self.config, segment.base);
         let later = std::iter::from_fn(|| {
-            base = self.next_base(base)?;
-            if base != self.active.base {
+            base = self.segments.next_base(base)?;
+            if base != self.segments.active.base {
                 // An unreadable segment counts from its last append, and stops no deletion.
                 drop(self.largest_timestamp(base));
             }
@@ -60,15 +60,17 @@ impl<F: Fs> Log<F> {
         if !self.may_keep_backlog() {
             return segment;
         }
-        let bases = std::iter::successors(self.next_base(segment.base), |&it| self.next_base(it));
+        let bases = std::iter::successors(self.segments.next_base(segment.base), |&it| {
+            self.segments.next_base(it)
+        });
         with_backlog_time(segment, bases.map(|it| self.known_facts(it)), &self.config)
     }
 
     /// After a retention check: whether the first segment would have gone without newer records.
     pub(crate) fn keeps_backlog(&self, now_ms: i64) -> bool {
-        let first = self.known_facts(self.first_base());
+        let first = self.known_facts(self.segments.first_base());
         self.may_keep_backlog()
-            && !self.segments.is_empty()
+            && !self.segments.sealed().is_empty()
             && due(&first, self.bytes(), self.earliest, &self.config, now_ms).is_some()
     }
 }

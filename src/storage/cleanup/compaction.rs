@@ -83,7 +83,7 @@ impl<F: Fs> Log<F> {
         };
         let dirty = self.first_dirty();
         let until = self.uncleanable(dirty, now_ms)?;
-        let base = self.floor_base(dirty);
+        let base = self.segments.floor(dirty);
         log::info!(
             "{} cleaning: from={dirty} to={until} dirty_bytes={}",
             self.label(),
@@ -197,11 +197,11 @@ impl<F: Fs> Log<F> {
         let Pass::Map { mut at, until } = cleaning.pass else {
             return Ok(CleanProgress::More);
         };
-        if !self.segments.contains_key(&at.base) {
+        if !self.segments.sealed().contains_key(&at.base) {
             cleaning.pass = Pass::Next { from: NO_MORE };
             return Ok(CleanProgress::Aborted);
         }
-        let next = self.next_base(at.base).unwrap_or(until);
+        let next = self.segments.next_base(at.base).unwrap_or(until);
         let Cleaning { keys, chunk, .. } = cleaning;
         let map = &mut keys.map;
         let ask = Ask {
@@ -245,7 +245,7 @@ impl<F: Fs> Log<F> {
         if from == NO_MORE {
             return Ok(CleanProgress::Aborted);
         }
-        let Some((&first, _)) = self.segments.range(from..cleaning.keys.end).next() else {
+        let Some((&first, _)) = self.segments.sealed().range(from..cleaning.keys.end).next() else {
             let retention_ms = self.config.delete_retention_ms;
             self.cleaned.note(cleaning.keys.end, now_ms, retention_ms);
             let (dir, text) = (self.dir.clone(), self.cleaned.text());
@@ -313,10 +313,10 @@ impl<F: Fs> Log<F> {
         let rows_max = u64::from(self.config.segment_index_bytes) / 12;
         // Until the round is noted, what the file `cleaned` says of a short segment's length could fit a merged one.
         let is_torn = self.cleaned.has_torn_end(first);
-        for base in self.segments.bases(first..end) {
-            let size = self.segments.bytes_in(base..=base);
+        for base in self.segments.sealed_bases(first..end) {
+            let size = self.segments.sealed_bytes_in(base..=base);
             bytes += size;
-            let upper = self.sealed_end(base);
+            let upper = self.segments.sealed_end(base);
             let rows = bytes / u64::from(self.config.index_interval_bytes.max(1)) + 2;
             let fits = !is_torn
                 && bytes <= u64::from(self.config.segment_bytes).min(bytes_max)
@@ -335,7 +335,11 @@ impl<F: Fs> Log<F> {
     /// Whether the first or the last of these segments holds batches, whose bytes tell nothing of the number of records. Where only others do, the map may be
     /// full early, and the next round goes on.
     fn has_batches(&mut self, first: i64, until: i64) -> Result<bool, Error> {
-        let mut bases = self.segments.range(first..until).map(|(base, _)| *base);
+        let mut bases = self
+            .segments
+            .sealed()
+            .range(first..until)
+            .map(|(base, _)| *base);
         let ends = [bases.next(), bases.next_back()];
         for base in ends.into_iter().flatten() {
             if self.layout_of(base)? == Layout::V3 {

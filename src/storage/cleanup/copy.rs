@@ -316,7 +316,7 @@ impl<F: Fs> Log<F> {
     /// Whether the sources are still part of the log, unchanged.
     fn has_all(&self, sources: &[(i64, u64)]) -> bool {
         let is_there = |(base, bytes): &(i64, u64)| {
-            let segment = self.segments.get(base);
+            let segment = self.segments.sealed().get(base);
             segment.is_some_and(|segment| segment.bytes == *bytes)
         };
         sources.iter().all(is_there)
@@ -476,7 +476,7 @@ impl<F: Fs> Log<F> {
         let path = segment_file(&self.dir, base, "log.cleaned");
         let name = SealedName {
             size: bytes,
-            upper: self.sealed_end(merge.last()),
+            upper: self.segments.sealed_end(merge.last()),
             ..self.sealed_name(base)
         };
         let context = Rc::clone(&self.context);

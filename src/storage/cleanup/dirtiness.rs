@@ -31,8 +31,8 @@ impl<F: Fs> Log<F> {
         let lag_ms = self.config.min_compaction_lag_ms;
         let first_lost = self.cleaned.lost().next().unwrap_or(i64::MAX);
         let stable = self.last_stable_offset().min(self.marks.durable().offset);
-        for base in self.segments.bases(self.floor_base(dirty)..) {
-            let end = self.sealed_end(base);
+        for base in self.segments.sealed_bases(self.segments.floor(dirty)..) {
+            let end = self.segments.sealed_end(base);
             if end > stable.min(first_lost) || self.awaits_backup(base, now_ms) {
                 return Ok(base);
             }
@@ -43,7 +43,7 @@ impl<F: Fs> Log<F> {
                 return Ok(base);
             }
         }
-        Ok(self.active.base)
+        Ok(self.segments.active.base)
     }
 
     /// Whether a segment may have been sealed after the continuous backup's last point.
@@ -52,10 +52,10 @@ impl<F: Fs> Log<F> {
             return false;
         };
         // It was sealed before the next one was written, and before the active one was created.
-        let next = self.sealed_end(base);
+        let next = self.segments.sealed_end(base);
         let next_append_ms = self.segments.append_times().get(next).unwrap_or(i64::MAX);
         // A time in the future is from before a change of the clock.
-        (backed_up_ms..=now_ms).contains(&next_append_ms.min(self.active.created_ms))
+        (backed_up_ms..=now_ms).contains(&next_append_ms.min(self.segments.active.created_ms))
     }
 
     /// The offset at which the next round begins: the first dirty one that still exists.
@@ -71,8 +71,10 @@ impl<F: Fs> Log<F> {
     /// Whether this is a table whose dirty records would all be in the active segment, if only
     /// `segment.bytes` and `segment.ms` sealed that.
     pub(crate) fn is_compaction_early(&mut self, now_ms: i64) -> bool {
-        let first = self.floor_base(self.first_dirty());
-        let bytes = self.bytes().saturating_sub(self.segments.bytes_in(..first));
+        let first = self.segments.floor(self.first_dirty());
+        let bytes = self
+            .bytes()
+            .saturating_sub(self.segments.sealed_bytes_in(..first));
         if !self.config.is_table || bytes >= u64::from(self.config.segment_bytes) {
             return false;
         }
@@ -97,12 +99,12 @@ impl<F: Fs> Log<F> {
         }
         let dirty = self.first_dirty();
         let until = self.uncleanable(dirty, now_ms)?;
-        let first = self.floor_base(dirty);
-        let bytes = self.segments.bytes_in(first.min(until)..until);
+        let first = self.segments.floor(dirty);
+        let bytes = self.segments.sealed_bytes_in(first.min(until)..until);
         if bytes == 0 || dirty >= until {
             return Ok(None);
         }
-        let clean = self.segments.bytes_in(..first.min(until));
+        let clean = self.segments.sealed_bytes_in(..first.min(until));
         #[expect(
             clippy::cast_precision_loss,
             reason = "a ratio of byte counts, compared with a config"

@@ -24,10 +24,11 @@ impl<F: Fs> Log<F> {
         let soon_ms = now_ms.saturating_add(self.config.retention_ms / HOLD_MARGIN_DIVISOR);
         let sealed = self
             .segments
+            .sealed()
             .range(..)
             .map(|(&base, segment)| (base, segment.bytes));
         let segments: Vec<_> = sealed
-            .chain([(self.active.base, self.active.now.bytes)])
+            .chain([(self.segments.active.base, self.segments.active.now.bytes)])
             .collect();
         let mut newest_first = segments.iter().rev().filter(|(_, bytes)| *bytes > 0);
         self.hold_left_ms(now_ms).is_some()

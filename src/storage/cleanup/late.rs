@@ -36,7 +36,7 @@ impl<F: Fs> Log<F> {
 
     /// The retention time plus the age of the oldest known records, stored or lost on arrival.
     pub(crate) fn backfill_retention_ms(&self, now_ms: i64) -> i64 {
-        let oldest = self.known_facts(self.floor_base(self.earliest));
+        let oldest = self.known_facts(self.segments.floor(self.earliest));
         let first_active = self.roll_base_ms().filter(|ms| *ms > 0);
         let stored = [oldest.time(), first_active].into_iter().flatten();
         let ages = stored.map(|ms| now_ms.saturating_sub(ms));

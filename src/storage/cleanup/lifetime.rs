@@ -45,12 +45,13 @@ impl<F: Fs> Log<F> {
         }
         let base = self
             .segments
-            .range(self.floor_base(self.earliest)..)
+            .sealed()
+            .range(self.segments.floor(self.earliest)..)
             .find(|(_, segment)| segment.bytes > 0)
-            .map_or(self.active.base, |(base, _)| *base);
+            .map_or(self.segments.active.base, |(base, _)| *base);
         let facts = self.facts_of(base, now_ms)?;
-        let is_active = base == self.active.base;
-        let first_ms = self.active.now.first_timestamp;
+        let is_active = base == self.segments.active.base;
+        let first_ms = self.segments.active.now.first_timestamp;
         let first_ms = first_ms.filter(|ms| is_active && *ms != NO_TIMESTAMP);
         let mut since_ms = first_ms.or(facts.time()).unwrap_or(now_ms);
         let is_merged = self.config.cleanup.compacts() && base < self.cleaned.dirty();
@@ -68,7 +69,9 @@ impl<F: Fs> Log<F> {
             let hold = self.hold_left_ms(now_ms);
             hold.map(|_| "retention by time is on hold after a restore")
         };
-        let bytes = self.bytes().saturating_sub(self.segments.bytes_in(..base));
+        let bytes = self
+            .bytes()
+            .saturating_sub(self.segments.sealed_bytes_in(..base));
         let open_ms = self.config.early_seal_ms();
         let open_ms = open_ms.unwrap_or(self.config.segment_ms_in_force());
         Ok(Some(OldestSegment {
@@ -77,7 +80,7 @@ impl<F: Fs> Log<F> {
             is_merged,
             expiry_ms: self.expiry(&facts),
             roll_ms: is_active.then(|| since_ms.saturating_add(open_ms)),
-            roll_bytes: self.active.size_limit,
+            roll_bytes: self.segments.active.size_limit,
             due: self.why_due_at_size(&facts, bytes, now_ms),
             obstacle,
             newer_bytes: bytes.saturating_sub(facts.bytes),
@@ -86,7 +89,7 @@ impl<F: Fs> Log<F> {
 
     /// The timestamp from which `segment.ms` counts: that of the active segment's first entry.
     pub(crate) fn roll_base_ms(&self) -> Option<i64> {
-        self.active.now.first_timestamp
+        self.segments.active.now.first_timestamp
     }
 
     /// When and why the log start last moved, if it has since the log was opened.
@@ -95,11 +98,11 @@ impl<F: Fs> Log<F> {
     }
 
     pub(crate) fn compaction_backlog(&mut self, now_ms: i64) -> Result<CompactionBacklog, Error> {
-        let active = self.active.base.max(self.earliest);
+        let active = self.segments.active.base.max(self.earliest);
         let cleanable_end = self.uncleanable(self.first_dirty(), now_ms)?;
         Ok(CompactionBacklog {
             active_offsets: self.high_watermark().max(active).abs_diff(active),
-            held_offsets: self.active.base.abs_diff(cleanable_end),
+            held_offsets: self.segments.active.base.abs_diff(cleanable_end),
             dirtiness: self.dirtiness(now_ms)?,
             is_stopped: self.health.obstacle.is_some() || self.is_read_only(),
         })

@@ -20,32 +20,33 @@ impl<F: Fs> Log<F> {
         let is_near = |used: u64, limit: i64| {
             u64::try_from(limit).is_ok_and(|limit| is_near_limit(used, limit))
         };
-        let segment = self.known_backlog_time(self.known_facts(self.floor_base(offset)));
+        let segment = self.known_backlog_time(self.known_facts(self.segments.floor(offset)));
         let age_ms = now_ms.saturating_sub(segment.time().unwrap_or(now_ms));
         if is_near(age_ms.max(0).unsigned_abs(), self.config.retention_ms) {
             return Some("retention.ms");
         }
-        let bytes_from = self.segments.bytes_in(segment.base..) + self.active.now.bytes;
+        let bytes_from =
+            self.segments.sealed_bytes_in(segment.base..) + self.segments.active.now.bytes;
         is_near(bytes_from - segment.bytes, self.config.retention_bytes)
             .then_some("retention.bytes")
     }
 
     /// The end offset of a record's segment, and when it expires, if it does.
     pub(crate) fn segment_expiry(&self, offset: i64) -> Option<(i64, i64)> {
-        let segment = self.known_backlog_time(self.known_facts(self.floor_base(offset)));
+        let segment = self.known_backlog_time(self.known_facts(self.segments.floor(offset)));
         Some((segment.next_base, self.expiry(&segment)?))
     }
 
     /// The rank of a record's segment in the order in which the total limit deletes.
     pub(crate) fn arrival_ms_of(&self, offset: i64) -> i64 {
-        self.known_facts(self.floor_base(offset)).arrival_ms()
+        self.known_facts(self.segments.floor(offset)).arrival_ms()
     }
 
     /// The bytes that the total limit deletes before a segment of this rank.
     pub(crate) fn bytes_arrived_before(&self, arrival_ms: i64) -> u64 {
-        let bases = self.segments.keys().chain([&self.active.base]);
-        bases
-            .map(|&base| self.known_facts(base))
+        self.segments
+            .bases_from(i64::MIN)
+            .map(|base| self.known_facts(base))
             .take_while(|segment| segment.arrival_ms() < arrival_ms)
             .map(|segment| segment.bytes)
             .sum()
@@ -53,12 +54,12 @@ impl<F: Fs> Log<F> {
 
     /// A sealed segment whose time index has not been read yet counts from its last append.
     pub(super) fn known_facts(&self, base: i64) -> SegmentFacts {
-        let Some(sealed) = self.segments.get(&base) else {
+        let Some(sealed) = self.segments.sealed().get(&base) else {
             return self.active_facts();
         };
         SegmentFacts {
             base,
-            next_base: self.sealed_end(base),
+            next_base: self.segments.sealed_end(base),
             bytes: sealed.bytes,
             largest_timestamp: sealed.known.largest_timestamp,
             last_append_ms: self.segments.append_times().get(base),

@@ -36,12 +36,7 @@ impl<F: Fs> Log<F> {
     fn add_losses(&mut self, now_ms: i64, losses: &mut Losses) -> Result<(), Error> {
         let compactable_end = self.uncleanable(self.first_dirty(), now_ms)?;
         let (mut bytes, mut is_due, mut expiry_ms) = (self.bytes(), true, None);
-        for base in self
-            .segments
-            .bases(..)
-            .into_iter()
-            .chain([self.active.base])
-        {
+        for base in self.segments.bases_from(i64::MIN).collect::<Vec<_>>() {
             work::charge(work::ITEM);
             let facts = self.facts_of(base, now_ms)?;
             let start = base.max(self.earliest);

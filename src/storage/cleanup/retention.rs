@@ -18,7 +18,7 @@ use crate::storage::LogConfig;
 use crate::storage::data_dir::append_times::last_append_by_file;
 use crate::storage::log::Log;
 pub use crate::storage::log::renames::Reason;
-use crate::storage::log::segments::Forgotten;
+use crate::storage::log::segments::Removed;
 use crate::storage::names::segment_file;
 use crate::storage::segment::walk::Walk;
 
@@ -183,7 +183,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn retire_trimmed(&mut self, now_ms: i64) -> Result<Retirement<F::File>, Error> {
-        let next_base = self.next_base(self.first_base());
+        let next_base = self.segments.next_base(self.segments.first_base());
         let next_base = next_base.unwrap_or(self.marks.next());
         if next_base > self.earliest && !self.renames.is_leaving() {
             return Ok(Retirement::Nothing);
@@ -218,7 +218,7 @@ impl<F: Fs> Log<F> {
         if self.is_read_only() {
             return Ok(None);
         }
-        if !self.segments.is_empty() {
+        if !self.segments.sealed().is_empty() {
             return self.oldest_sealed();
         }
         let is_deletable = self.sealable_bytes() > 0 && self.held_bytes() == 0;
@@ -231,7 +231,8 @@ impl<F: Fs> Log<F> {
         if self.is_read_only() {
             self.bytes()
         } else if stable < self.high_watermark() {
-            self.segments.bytes_in(self.floor_base(stable)..) + self.active.now.bytes
+            self.segments.sealed_bytes_in(self.segments.floor(stable)..)
+                + self.segments.active.now.bytes
         } else {
             0
         }
@@ -242,7 +243,7 @@ impl<F: Fs> Log<F> {
         if self.is_read_only() || self.pending_cut.is_some() {
             0
         } else {
-            self.active.now.bytes
+            self.segments.active.now.bytes
         }
     }
 
@@ -260,8 +261,8 @@ impl<F: Fs> Log<F> {
         // An older segment would keep this one anyway. Without that condition, a producer with
         // a slow clock would cause a roll in every pass.
         if let Some(limit_ms) = self.config.early_seal_ms()
-            && self.segments.is_empty()
-            && let Some(first_ms) = self.active.now.first_timestamp
+            && self.segments.sealed().is_empty()
+            && let Some(first_ms) = self.segments.active.now.first_timestamp
             && first_ms != NO_TIMESTAMP
             && self.context.age_ms(first_ms, now_ms, limit_ms) > limit_ms
             && self.hold_left_ms(now_ms).is_none()
@@ -274,7 +275,8 @@ impl<F: Fs> Log<F> {
     /// If all records are trimmed, has the next one start a new segment. It could otherwise arrive
     /// before retention does, and keep the old segment on disk.
     pub(crate) fn end_trimmed_segment(&mut self) {
-        self.active.must_roll |= self.earliest == self.marks.next() && self.sealable_bytes() > 0;
+        self.segments.active.must_roll |=
+            self.earliest == self.marks.next() && self.sealable_bytes() > 0;
     }
 
     /// The size of the segments that a trim to `offset` would delete now.
@@ -283,9 +285,9 @@ impl<F: Fs> Log<F> {
         if self.is_read_only() {
             0
         } else if end >= self.high_watermark() {
-            self.segments.bytes() + self.sealable_bytes()
+            self.segments.sealed_bytes() + self.sealable_bytes()
         } else {
-            self.segments.bytes_in(..self.floor_base(end))
+            self.segments.sealed_bytes_in(..self.segments.floor(end))
         }
     }
 
@@ -299,14 +301,14 @@ impl<F: Fs> Log<F> {
     /// The latest wall time that the log knows of. After a restart, the active segment's time may come from old timestamps.
     pub(super) fn last_known_ms(&self) -> i64 {
         let wall_ms = self.context.wall_ms().unwrap_or(i64::MIN);
-        self.active.last_append_ms.max(wall_ms)
+        self.segments.active.last_append_ms.max(wall_ms)
     }
 
     fn oldest_sealed_at(&mut self, now_ms: i64) -> Result<Option<SegmentFacts>, Error> {
-        let Some((&base, _)) = self.segments.first_key_value() else {
+        let Some((&base, _)) = self.segments.sealed().first_key_value() else {
             return Ok(None);
         };
-        let next_base = self.sealed_end(base);
+        let next_base = self.segments.sealed_end(base);
         if next_base > self.last_stable_offset() {
             return Ok(None);
         }
@@ -327,7 +329,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn retention_outlook(&mut self) -> Result<Option<RetentionOutlook>, Error> {
-        let facts = self.facts_of(self.first_base(), self.last_known_ms())?;
+        let facts = self.facts_of(self.segments.first_base(), self.last_known_ms())?;
         if facts.bytes == 0 {
             return Ok(None);
         }
@@ -361,7 +363,7 @@ impl<F: Fs> Log<F> {
     ///
     /// A time index that has lost its last entries looks intact, unless a later record happens to be near the end of the log.
     fn confirm_largest_timestamp(&mut self, base: i64) -> Result<bool, Error> {
-        let Some(&segment) = self.segments.get(&base) else {
+        let Some(&segment) = self.segments.sealed().get(&base) else {
             return Ok(false);
         };
         let from = segment.known.checked_bytes;
@@ -391,10 +393,10 @@ impl<F: Fs> Log<F> {
 
     /// The facts about a segment. In a [backlog](super::backlog), the timestamp is a later one.
     pub(super) fn facts_of(&mut self, base: i64, now_ms: i64) -> Result<SegmentFacts, Error> {
-        let Some(&segment) = self.segments.get(&base) else {
+        let Some(&segment) = self.segments.sealed().get(&base) else {
             return Ok(self.active_facts());
         };
-        let next_base = self.sealed_end(base);
+        let next_base = self.segments.sealed_end(base);
         let largest_timestamp = self.largest_timestamp(base)?;
         // `append-times` may be wrong: nothing is deleted for a time from before the records were there.
         let stored_ms = self.segments.append_times().get(base);
@@ -410,7 +412,7 @@ impl<F: Fs> Log<F> {
     }
 
     pub(super) fn active_facts(&self) -> SegmentFacts {
-        let active = &self.active;
+        let active = &self.segments.active;
         SegmentFacts {
             base: active.base,
             next_base: self.marks.next(),
@@ -444,7 +446,7 @@ impl<F: Fs> Log<F> {
     }
 
     fn must_seal_idle(&self, now_ms: i64) -> bool {
-        let active = &self.active;
+        let active = &self.segments.active;
         if active.now.bytes == 0 || self.pending_cut.is_some() {
             return false;
         }
@@ -453,7 +455,7 @@ impl<F: Fs> Log<F> {
     }
 
     fn is_active_due(&self, now_ms: i64) -> bool {
-        self.segments.is_empty()
+        self.segments.sealed().is_empty()
             && self.last_stable_offset() == self.marks.next()
             && self.why_due(&self.active_facts(), now_ms).is_some()
     }
@@ -492,9 +494,9 @@ impl<F: Fs> Log<F> {
             return Ok(Retirement::Waiting);
         };
         let (base, reason) = (left.base, left.reason);
-        let next_base = self.sealed_end(base);
+        let next_base = self.segments.sealed_end(base);
         self.raise_log_start(next_base, reason);
-        let Forgotten { bytes, in_use, .. } = self.forget_segment(base);
+        let Removed { bytes, in_use, .. } = self.forget_segment(base);
         self.update_size_limit();
         self.producers.transactions.raise_floor(next_base);
         log::info!(
@@ -529,7 +531,7 @@ impl<F: Fs> Log<F> {
         }
         let checkpoints = Rc::clone(&self.context.checkpoints);
         let log_start = checkpoints.log_start(&self.topic, self.partition);
-        let durable = self.first_base().max(log_start);
+        let durable = self.segments.first_base().max(log_start);
         if offset <= durable.min(self.earliest) {
             return checkpoints.confirm_log_starts();
         }
@@ -554,8 +556,8 @@ impl<F: Fs> Log<F> {
             return false;
         }
         let mut is_removed = false;
-        for base in self.segments.bases(..) {
-            if self.sealed_end(base) > offset {
+        for base in self.segments.sealed_bases(..) {
+            if self.segments.sealed_end(base) > offset {
                 break;
             }
             self.context.handles.forget(self.id, base);

@@ -34,6 +34,7 @@ impl<F: Fs> Log<F> {
         let (record, bytes) = self.admit(record, now_ms)?;
         let offset = self.marks.next();
         if self
+            .segments
             .active
             .must_roll_for(offset, record.timestamp, bytes, &self.config)
         {
@@ -155,10 +156,14 @@ impl<F: Fs> Log<F> {
         let (first, last) = offsets.into_inner();
         let sum = u32::try_from(total).unwrap_or(u32::MAX);
         let rows_max = total / u64::from(self.config.index_interval_bytes.max(1)) + 2;
-        let is_within = first == last || self.active.now.bytes + total <= self.active.size_limit;
+        let is_within = first == last
+            || self.segments.active.now.bytes + total <= self.segments.active.size_limit;
         Ok(is_within
-            && !self.active.must_roll_for(last, latest, sum, &self.config)
-            && self.active.has_room_for_rows(rows_max))
+            && !self
+                .segments
+                .active
+                .must_roll_for(last, latest, sum, &self.config)
+            && self.segments.active.has_room_for_rows(rows_max))
     }
 
     /// Appends a batch that may roll. On an error its new segments are removed, and the segment it began in is active again.
@@ -181,7 +186,7 @@ impl<F: Fs> Log<F> {
             });
         if result.is_err() {
             self.go_back(&savepoint, now_ms);
-        } else if self.active.base != savepoint.base {
+        } else if self.segments.active.base != savepoint.base {
             self.after_rolls();
         }
         result
@@ -208,11 +213,11 @@ impl<F: Fs> Log<F> {
         room: u64,
         now_ms: i64,
     ) -> (u32, Option<Record<'a>>) {
-        let Some(window) = self.active.window(&self.config) else {
+        let Some(window) = self.segments.active.window(&self.config) else {
             return (0, records.next());
         };
-        let layout = self.active.layout;
-        let mut position = self.active.now.bytes;
+        let layout = self.segments.active.layout;
+        let mut position = self.segments.active.now.bytes;
         let end = window.end.min(position.saturating_add(room));
         let (mut count, mut other) = (0, None);
         for mut record in records {
@@ -233,7 +238,7 @@ impl<F: Fs> Log<F> {
                 }
             }
         }
-        self.active.now.bytes = position;
+        self.segments.active.now.bytes = position;
         (count, other)
     }
 
@@ -241,20 +246,23 @@ impl<F: Fs> Log<F> {
     /// for all of it.
     fn encode_packed(&mut self, batch: &Batch<'_>, now_ms: i64) {
         self.begin_encoding();
-        let (layout, interval) = (self.active.layout, self.config.index_interval_bytes);
+        let (layout, interval) = (
+            self.segments.active.layout,
+            self.config.index_interval_bytes,
+        );
         let mut entries = batch.entries();
         loop {
             let (offset, before) = (self.marks.next(), self.buffer.len());
-            let room = self.active.bytes_without_row(interval);
+            let room = self.segments.active.bytes_without_row(interval);
             let count = layout.put_packed(offset, now_ms, &mut entries, room, &mut self.buffer);
             if count == 0 {
                 break;
             }
             let bytes = u32::try_from(self.buffer.len() - before).unwrap_or(u32::MAX);
-            self.active.note(offset, now_ms, bytes, interval);
+            self.segments.active.note(offset, now_ms, bytes, interval);
             self.marks.advance(i64::from(count));
         }
-        self.active.last_append_ms = now_ms;
+        self.segments.active.last_append_ms = now_ms;
     }
 
     #[inline]
@@ -262,8 +270,8 @@ impl<F: Fs> Log<F> {
         if self.buffer.capacity() == 0 {
             self.buffer = self.context.take_buffer();
         }
-        if self.active.now.bytes == 0 {
-            self.active.layout = self.config.record_version;
+        if self.segments.active.now.bytes == 0 {
+            self.segments.active.layout = self.config.record_version;
         }
     }
 
@@ -271,17 +279,20 @@ impl<F: Fs> Log<F> {
     #[inline]
     fn encode(&mut self, record: &Record<'_>, bytes: u32, now_ms: i64) {
         self.begin_encoding();
-        if self.active.layout == Layout::V3 {
+        if self.segments.active.layout == Layout::V3 {
             self.gather(record, bytes);
         } else {
             let offset = self.marks.next();
             let interval = self.config.index_interval_bytes;
-            self.active
+            self.segments
+                .active
                 .layout
                 .put(offset, record, bytes, &mut self.buffer);
-            self.active.note(offset, record.timestamp, bytes, interval);
+            self.segments
+                .active
+                .note(offset, record.timestamp, bytes, interval);
         }
-        self.active.last_append_ms = now_ms;
+        self.segments.active.last_append_ms = now_ms;
         self.marks.advance(1);
     }
 }

@@ -54,7 +54,7 @@ impl<F: Fs> Log<F> {
             self.close_batch();
         }
         let (offset, before) = (self.marks.next(), self.buffer.len());
-        let position = self.active.now.bytes;
+        let position = self.segments.active.now.bytes;
         let buffer = &mut self.buffer;
         let open = self.open_batch.get_or_insert_with(|| OpenBatch {
             builder: BatchBuilder::new(offset, record.timestamp, buffer),
@@ -63,7 +63,7 @@ impl<F: Fs> Log<F> {
         });
         let is_taken = open.builder.push(offset, record, buffer);
         debug_assert!(is_taken, "its length was checked");
-        self.active.now.bytes += (self.buffer.len() - before) as u64;
+        self.segments.active.now.bytes += (self.buffer.len() - before) as u64;
     }
 
     /// Completes the batch at the end of the write buffer, if there is one.
@@ -81,8 +81,9 @@ impl<F: Fs> Log<F> {
             set_append_time(stored, timestamp);
         }
         let interval = self.config.index_interval_bytes;
-        self.active.now.bytes = open.position;
-        self.active
+        self.segments.active.now.bytes = open.position;
+        self.segments
+            .active
             .note(head.last_offset, head.max_timestamp, head.length, interval);
     }
 
@@ -158,6 +159,7 @@ impl<F: Fs> Log<F> {
             self.spill()?;
         }
         if self
+            .segments
             .active
             .must_roll_for(last, timestamp, head.length, &self.config)
         {
@@ -166,10 +168,12 @@ impl<F: Fs> Log<F> {
         }
         self.put_encoded(batch, head, first, create_time, now_ms);
         let interval = self.config.index_interval_bytes;
-        self.active.note(last, timestamp, head.length, interval);
-        self.active.last_append_ms = now_ms;
+        self.segments
+            .active
+            .note(last, timestamp, head.length, interval);
+        self.segments.active.last_append_ms = now_ms;
         self.marks.advance(last - first + 1);
-        let event = TxnEvent::of(head, batch, self.active.base, first);
+        let event = TxnEvent::of(head, batch, self.segments.active.base, first);
         self.producers.transactions.pending.extend(event);
         if let Some(sequence) = &Sequence::of(head)
             && self.producers.tracks(sequence)

@@ -25,11 +25,14 @@ impl<F: Fs> Log<F> {
         topic_id: TopicUuid,
     ) -> Result<bool, Error> {
         let from = self.marks.durable();
-        if !self.is_dirty() || !self.health.takes_appends() || from.base != self.active.base {
+        if !self.is_dirty()
+            || !self.health.takes_appends()
+            || from.base != self.segments.active.base
+        {
             return Ok(false);
         }
         self.close_batch();
-        let len = self.active.written.bytes - from.position + self.buffer.len() as u64;
+        let len = self.segments.active.written.bytes - from.position + self.buffer.len() as u64;
         let Some(len) = usize::try_from(len)
             .ok()
             .filter(|len| journal.accepts(*len))
@@ -54,6 +57,7 @@ impl<F: Fs> Log<F> {
         self.write()?;
         let mut data = vec![0; len];
         let read = self
+            .segments
             .active
             .log
             .get()
@@ -90,7 +94,7 @@ impl<F: Fs> Log<F> {
         if !self.health.takes_appends() {
             return Err(self.refusal());
         }
-        self.synced(self.active.log.sync_data())?;
+        self.synced(self.segments.active.log.sync_data())?;
         self.note_replayed();
         Ok(())
     }
@@ -106,19 +110,19 @@ impl<F: Fs> Log<F> {
         let (end, len) = (self.marks.durable(), piece as u64);
         let starts = self.marks.synced().position..end.position.saturating_sub(len);
         let pieces = starts.step_by(piece).map(|start| (start, len));
-        let sync = self.active.log.background_sync(pieces.collect());
+        let sync = self.segments.active.log.background_sync(pieces.collect());
         (sync, SyncTarget { log: self.id, end })
     }
 
     /// The written bytes of the active segment that are not durable.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
-        let durable = self.marks.durable().position_in(self.active.base);
-        self.active.written.bytes.saturating_sub(durable)
+        let durable = self.marks.durable().position_in(self.segments.active.base);
+        self.segments.active.written.bytes.saturating_sub(durable)
     }
 
     /// [`Self::sync_target`] for everything written, and for [`Self::finish_deferred_sync`].
     pub(crate) fn deferred_sync_target(&self) -> (FileSync<F::File>, SyncTarget) {
-        let sync = self.active.log.background_sync(Vec::new());
+        let sync = self.segments.active.log.background_sync(Vec::new());
         let end = self.marks.written();
         (sync, SyncTarget { log: self.id, end })
     }
@@ -142,7 +146,7 @@ impl<F: Fs> Log<F> {
         }
         self.synced(result)?;
         if target.end == self.marks.written() && self.needs_only_active_sync() {
-            self.conclude_sync(self.active.log.confirm_sync())?;
+            self.conclude_sync(self.segments.active.log.confirm_sync())?;
             self.note_durable();
         }
         Ok(())
@@ -155,7 +159,7 @@ impl<F: Fs> Log<F> {
         result: io::Result<()>,
     ) -> Result<(), Error> {
         // Even if another sync has overtaken it, a failure may have dropped later writes to the same file.
-        let may_have_lost = result.is_err() && target.end.base == self.active.base;
+        let may_have_lost = result.is_err() && target.end.base == self.segments.active.base;
         if target.log != self.id || target.end.offset <= self.recovery_point() && !may_have_lost {
             return Ok(());
         }

@@ -38,7 +38,6 @@ use super::data_dir::EpochHistory;
 use super::data_dir::cleaned::Cleaned;
 use super::data_dir::torn::PendingCut;
 use super::names::segment_file;
-use super::segment::active::Active;
 use super::{Error, FsyncPolicy, LogConfig, LogSettings};
 use crate::storage::probe::FailedWrite;
 use batches::OpenBatch;
@@ -48,7 +47,7 @@ use late::LateRecords;
 use marks::Marks;
 use producers::Producers;
 use renames::Renames;
-use segments::{Forgotten, Segments};
+use segments::{Removed, Segments};
 use snapshots::Snapshots;
 use sync::Unsynced;
 pub use torn_end::sync_opened;
@@ -75,9 +74,7 @@ pub struct Log<F: Fs> {
     pub(super) config: LogSettings,
     /// The log start offset.
     pub(super) earliest: i64,
-    /// The sealed segments.
-    pub(super) segments: Segments<F::File>,
-    pub(super) active: Active<F>,
+    pub(super) segments: Segments<F>,
     pub(super) marks: Marks,
     pub(super) trust: trust::Trust,
     /// Where its leader epochs begin.
@@ -152,7 +149,7 @@ impl<F: Fs> Log<F> {
         }
         self.close_batch();
         let mut buffer = std::mem::take(&mut self.buffer);
-        self.active.layout.seal(&mut buffer);
+        self.segments.active.layout.seal(&mut buffer);
         let bytes = buffer.len() as u64;
         let result = self
             .write_entries(&buffer)
@@ -161,8 +158,8 @@ impl<F: Fs> Log<F> {
         self.context.give_buffer(buffer);
         match result {
             Ok(()) => {
-                let position = self.active.written.bytes;
-                self.marks.note_written(self.active.base, position);
+                let position = self.segments.active.written.bytes;
+                self.marks.note_written(self.segments.active.base, position);
                 self.confirm_producers(bytes);
                 self.start_writeback();
                 Ok(())
@@ -170,7 +167,7 @@ impl<F: Fs> Log<F> {
             Err(error) => {
                 self.marks.drop_unwritten();
                 self.producers.revert();
-                if let Err(error) = self.active.revert() {
+                if let Err(error) = self.segments.active.revert() {
                     self.turn_read_only("truncate a failed write", &error);
                 }
                 Err(error)
@@ -181,16 +178,16 @@ impl<F: Fs> Log<F> {
     fn write_entries(&mut self, entries: &[u8]) -> Result<(), Error> {
         self.context.checkpoints.store_leader_epochs()?;
         self.note_rest()?;
-        if self.active.layout == Layout::V3 {
+        if self.segments.active.layout == Layout::V3 {
             self.context.checkpoints.allow_batches()?;
         }
-        let position = self.active.written.bytes;
-        if let Err(error) = self.active.write(entries) {
+        let position = self.segments.active.written.bytes;
+        if let Err(error) = self.segments.active.write(entries) {
             self.health.failed_write = FailedWrite::new(entries.len(), &error);
             return Err(self.active_error("write", error));
         }
         let tails = &self.context.tails;
-        tails.append(self.id, self.active.base, position, entries);
+        tails.append(self.id, self.segments.active.base, position, entries);
         Ok(())
     }
 
@@ -206,24 +203,25 @@ impl<F: Fs> Log<F> {
 
     /// Has the disk start on the written pages, except the last, which will be written to again.
     pub(crate) fn write_back_pages(&mut self) {
-        let to = self.active.written.bytes / PAGE_BYTES * PAGE_BYTES;
-        let from = self.active.writeback_from;
+        let to = self.segments.active.written.bytes / PAGE_BYTES * PAGE_BYTES;
+        let from = self.segments.active.writeback_from;
         if to > from {
-            self.active.log.queue_writeback(from, to - from);
-            self.active.writeback_from = to;
+            self.segments.active.log.queue_writeback(from, to - from);
+            self.segments.active.writeback_from = to;
         }
     }
 
     /// Has the disk start on the unsynced bytes, so that the syncs of several logs overlap.
     pub(crate) fn prepare_sync(&self) {
-        let from = self.active.writeback_from;
-        self.active
+        let from = self.segments.active.writeback_from;
+        self.segments
+            .active
             .log
-            .start_writeback(from, self.active.written.bytes - from);
+            .start_writeback(from, self.segments.active.written.bytes - from);
     }
 
     fn start_writeback(&mut self) {
-        let active = &mut self.active;
+        let active = &mut self.segments.active;
         let (from, now_ms) = (active.writeback_from, active.last_append_ms);
         let waiting = active.written.bytes - from;
         let last_ms = &self.context.writeback_ms;
@@ -277,9 +275,9 @@ impl<F: Fs> Log<F> {
         if !self.health.takes_appends() || has_more || self.marks.synced() == self.marks.written() {
             return self.sync();
         }
-        let from = self.marks.synced().position_in(self.active.base);
+        let from = self.marks.synced().position_in(self.segments.active.base);
         let len = self.marks.written().position.saturating_sub(from);
-        let result = self.active.log.finish_writeback(from, len);
+        let result = self.segments.active.log.finish_writeback(from, len);
         self.conclude_sync(result)?;
         self.note_durable();
         Ok(())
@@ -309,12 +307,12 @@ impl<F: Fs> Log<F> {
     }
 
     pub(super) fn sync_active(&mut self) -> Result<(), Error> {
-        let result = self.active.log.sync_data();
+        let result = self.segments.active.log.sync_data();
         self.conclude_sync(result)
     }
 
     fn conclude_sync(&mut self, result: std::io::Result<()>) -> Result<(), Error> {
-        self.active.writeback_from = self.active.written.bytes;
+        self.segments.active.writeback_from = self.segments.active.written.bytes;
         self.synced(result)?;
         self.marks.note_durable();
         Ok(())
@@ -391,8 +389,11 @@ impl<F: Fs> Log<F> {
             return Err(Error::ReadOnly);
         }
         self.wait_for_names()?;
-        let path = segment_file(&self.dir, self.active.base, "index");
-        self.active.trim().map_err(Error::io("trim", &path))
+        let path = segment_file(&self.dir, self.segments.active.base, "index");
+        self.segments
+            .active
+            .trim()
+            .map_err(Error::io("trim", &path))
     }
 
     /// The rest of [`Log::close`]. `is_synced` says that the whole file system was synced since [`Log::begin_close`].
@@ -407,7 +408,7 @@ impl<F: Fs> Log<F> {
             self.synced_with_all()?;
         } else {
             self.sync()?;
-            self.sync_indexes(&self.active);
+            self.sync_indexes(&self.segments.active);
         }
         self.sync_journaled()?;
         self.unsynced.wait_for_times();
@@ -429,17 +430,20 @@ impl<F: Fs> Log<F> {
 
     /// Takes a segment out of everything that the log knows: the one way in which a segment leaves it. Its files stay, for the caller to remove
     /// or replace.
-    pub(super) fn forget_segment(&mut self, base: i64) -> Forgotten<F::File> {
+    pub(super) fn forget_segment(&mut self, base: i64) -> Removed<F::File> {
         self.unsynced.forget(base);
         self.trust.ahead.clear();
         self.context.handles.forget(self.id, base);
         self.cleaned.forget(base);
-        self.segments.forget(base)
+        self.segments.remove(base)
     }
 
     /// An error of an operation on the active segment's `.log`.
     fn active_error(&self, operation: &'static str, source: std::io::Error) -> Error {
-        Error::io(operation, &segment_file(&self.dir, self.active.base, "log"))(source)
+        Error::io(
+            operation,
+            &segment_file(&self.dir, self.segments.active.base, "log"),
+        )(source)
     }
 
     /// The partition as the broker's log names it.
@@ -515,15 +519,15 @@ impl<F: Fs> Log<F> {
         } = self.availability()
         {
             let end = self.accepted_end();
-            let sealed = self.segments.range(..end.base);
+            let sealed = self.segments.sealed().range(..end.base);
             return sealed.map(|(_, segment)| segment.bytes).sum::<u64>() + end.position;
         }
-        self.segments.bytes() + self.active.written.bytes
+        self.segments.sealed_bytes() + self.segments.active.written.bytes
     }
 
     /// Number of segments.
     pub fn segment_count(&self) -> usize {
-        self.segments.len() + 1
+        self.segments.count()
     }
 }
 

@@ -34,10 +34,10 @@ impl<F: Fs> Log<F> {
     /// The state of the log now. The write buffer is empty.
     pub(in crate::storage) fn savepoint(&self) -> Savepoint {
         Savepoint {
-            base: self.active.base,
-            extent: self.active.written,
-            layout: self.active.layout,
-            must_roll: self.active.must_roll,
+            base: self.segments.active.base,
+            extent: self.segments.active.written,
+            layout: self.segments.active.layout,
+            must_roll: self.segments.active.must_roll,
             next_offset: self.marks.next(),
         }
     }
@@ -48,8 +48,8 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// The active segment is still the same, unless a sync after the roll found the disk full.
     pub(in crate::storage) fn roll(&mut self, now_ms: i64, is_final: bool) -> Result<(), Error> {
-        let base = self.active.base;
-        let extent = self.active.written;
+        let base = self.segments.active.base;
+        let extent = self.segments.active.written;
         let next_base = self.marks.next();
         if base == next_base {
             // An empty segment already has the name of the next offset.
@@ -59,8 +59,13 @@ impl<F: Fs> Log<F> {
         self.sync_before_roll()?;
         self.create_txn_index()?;
         // Nothing is changed yet if a file at rest cannot be opened.
-        let opened = self.active.hold_open().map_err(Error::io("open", &path))?;
+        let opened = self
+            .segments
+            .active
+            .hold_open()
+            .map_err(Error::io("open", &path))?;
         let created = self
+            .segments
             .active
             .seal()
             .map_err(Error::io("seal", &path))
@@ -71,7 +76,7 @@ impl<F: Fs> Log<F> {
         let (mut active, checksum, index_syncs) = match created {
             Ok(created) => created,
             Err(error) => {
-                if let Err(error) = self.active.cut_back(extent, &self.config) {
+                if let Err(error) = self.segments.active.cut_back(extent, &self.config) {
                     self.turn_read_only("reopen the active segment after a failed roll", &error);
                 }
                 return Err(error);
@@ -79,7 +84,7 @@ impl<F: Fs> Log<F> {
         };
         let failed_indexes = index_syncs.map(IndexSyncs::wait);
         drop(opened);
-        std::mem::swap(&mut self.active, &mut active);
+        std::mem::swap(&mut self.segments.active, &mut active);
         log::info!(
             "{} rolled: segment={base} bytes={} next={}",
             self.label(),
@@ -144,7 +149,7 @@ impl<F: Fs> Log<F> {
             if !self.context.syncs_at_once()
                 && !self.config.has_automatic_segments
                 && let Err(error) =
-                    checkpoints.write_recovery_point_if_due(self.last_sealed_bytes())
+                    checkpoints.write_recovery_point_if_due(self.segments.last_sealed_bytes())
             {
                 log::warn!("{error}");
             }
@@ -210,13 +215,16 @@ impl<F: Fs> Log<F> {
 
     fn reopen_savepoint(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
         let end = self.marks.written().offset;
-        if !self.health.takes_appends() && end > self.active.base {
+        if !self.health.takes_appends() && end > self.segments.active.base {
             // A failed roll may have left its segment.
             self.remove_segment(end)?;
             self.context.fs.sync_dir(&self.dir)?;
         }
-        if self.active.base == savepoint.base {
-            return self.active.cut_back(savepoint.extent, &self.config);
+        if self.segments.active.base == savepoint.base {
+            return self
+                .segments
+                .active
+                .cut_back(savepoint.extent, &self.config);
         }
         let handle = self.unsynced.take_from(savepoint.base);
         let files = &self.context.files;
@@ -231,15 +239,15 @@ impl<F: Fs> Log<F> {
         let bytes = savepoint.extent.bytes;
         self.segments.insert(savepoint.base, bytes, last_append_ms);
         // Later segments go first, so that an error or a crash leaves no gap.
-        let opened = self.segments.bases(savepoint.base + 1..);
-        for base in opened.into_iter().chain([self.active.base]).rev() {
+        let opened = self.segments.sealed_bases(savepoint.base + 1..);
+        for base in opened.into_iter().chain([self.segments.active.base]).rev() {
             self.forget_segment(base);
             self.remove_segment(base)?;
         }
         self.context.fs.sync_dir(&self.dir)?;
         log.set_len(bytes)?;
         log.sync_data()?;
-        self.active = Active::open(
+        self.segments.active = Active::open(
             &self.context.files,
             &self.dir,
             savepoint.base,
@@ -249,8 +257,8 @@ impl<F: Fs> Log<F> {
             savepoint.layout,
             last_append_ms,
         )?;
-        self.active.must_roll = savepoint.must_roll;
-        self.segments.reopen(savepoint.base);
+        self.segments.active.must_roll = savepoint.must_roll;
+        self.segments.unseal(savepoint.base);
         self.update_size_limit();
         Ok(())
     }

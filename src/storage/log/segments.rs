@@ -1,173 +1,230 @@
-//! The sealed segments of a log, by base offset, and everything that is remembered of each.
+//! The segments of a log by base offset: Kafka's `LogSegments`.
+//!
+//! [`Segments::floor`] is the first step of every lookup. Nothing here opens a file.
 
 #![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Deref, RangeBounds};
+use std::ops::RangeBounds;
 use std::rc::Weak;
 
 use crate::api::SegmentInfo;
+use crate::fs::Fs;
 
 use super::in_use::InUse;
 use crate::storage::data_dir::append_times::AppendTimes;
+use crate::storage::segment::active::Active;
 
-/// A sealed segment.
+/// What a log keeps in memory about a sealed segment. Its files are opened when it is read.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct Sealed {
-    /// Bytes of its .log.
+    /// The size of its `.log` file.
     pub(in crate::storage) bytes: u64,
-    /// What it was found to hold, so that the next question does not open it again.
     pub(in crate::storage) known: Known,
     /// The number of insertions before this one. It tells a segment from one that replaced it.
     pub(in crate::storage) serial: u64,
 }
 
-/// Answers about a sealed segment, as far as somebody asked: they do not change any more.
+/// Results of earlier reads of a sealed segment, which save opening it again.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::storage) struct Known {
-    /// Its largest timestamp.
     pub(in crate::storage) largest_timestamp: Option<i64>,
     /// The records before this position have no larger timestamp.
     pub(in crate::storage) checked_bytes: u64,
-    /// What SEGMENTS shows of it.
+    /// What SEGMENTS shows.
     pub(in crate::storage) info: Option<SegmentInfo>,
 }
 
-/// What a segment leaves when it is taken out.
+/// What remains of a segment that was removed from its log. `T` is an open file.
 #[derive(Debug)]
-pub(in crate::storage) struct Forgotten<T> {
-    /// Bytes of its .log.
+pub(in crate::storage) struct Removed<T> {
+    /// The size of its `.log` file.
     pub(in crate::storage) bytes: u64,
     /// The broker's clock at its last append.
     pub(in crate::storage) last_append_ms: Option<i64>,
-    /// Its .log, once for each handle that readers may still send from.
+    /// Its `.log` file, once for each handle from which a response may still be sent.
     pub(in crate::storage) in_use: Vec<Weak<T>>,
 }
 
-/// The sealed segments; the active one is not among them. `T` is an open log file.
+/// Any number of sealed segments, followed by the active one. A segment is named by its base
+/// offset, and holds the offsets up to the next segment's base.
 #[derive(Debug)]
-pub(in crate::storage) struct Segments<T> {
-    by_base: BTreeMap<i64, Sealed>,
-    /// Bytes of all .log files in it.
-    bytes: u64,
+pub(in crate::storage) struct Segments<F: Fs> {
+    sealed: BTreeMap<i64, Sealed>,
+    /// It is not in the map, so that an append needs no search.
+    pub(in crate::storage) active: Active<F>,
+    sealed_bytes: u64,
     append_times: AppendTimes,
-    /// The serial of the next segment.
+    /// The serial of the next sealed segment.
     insertions: u64,
-    /// Segments whose indexes were rebuilt since the start because they misled a lookup; the active one may be among them.
-    pub(super) rebuilt: BTreeSet<i64>,
-    pub(super) in_use: InUse<T>,
+    /// The segments whose indexes were rebuilt since startup, possibly with the active one.
+    pub(in crate::storage) rebuilt: BTreeSet<i64>,
+    pub(in crate::storage) in_use: InUse<F::File>,
 }
 
-impl<T> Segments<T> {
-    /// Segments that a start found: base offset and bytes of each.
+impl<F: Fs> Segments<F> {
+    /// `sealed` yields the base offset and the size of each sealed segment.
     pub(in crate::storage) fn new(
-        logs: impl Iterator<Item = (i64, u64)>,
+        sealed: impl Iterator<Item = (i64, u64)>,
+        active: Active<F>,
         append_times: AppendTimes,
     ) -> Self {
         let mut segments = Self {
-            by_base: BTreeMap::new(),
-            bytes: 0,
+            sealed: BTreeMap::new(),
+            active,
+            sealed_bytes: 0,
             append_times,
             insertions: 0,
             rebuilt: BTreeSet::new(),
             in_use: InUse::default(),
         };
-        for (base, bytes) in logs {
+        for (base, bytes) in sealed {
             segments.put(base, bytes);
         }
         segments
     }
 
-    fn put(&mut self, base: i64, bytes: u64) {
-        let known = Known::default();
-        let before = self.by_base.insert(
-            base,
-            Sealed {
-                bytes,
-                known,
-                serial: self.insertions,
-            },
-        );
-        self.insertions += 1;
-        self.bytes = self.bytes + bytes - before.map_or(0, |before| before.bytes);
+    /// The segment that holds `offset`: the one with the greatest base at or below it, or else
+    /// the first.
+    #[inline]
+    pub(in crate::storage) fn floor(&self, offset: i64) -> i64 {
+        if offset >= self.active.base {
+            return self.active.base;
+        }
+        let floor = self.sealed.range(..=offset).next_back();
+        floor.map_or_else(|| self.first_base(), |(base, _)| *base)
     }
 
-    /// Adds a segment that was just sealed, or that compaction made.
+    pub(in crate::storage) fn first_base(&self) -> i64 {
+        let first = self.sealed.first_key_value();
+        first.map_or(self.active.base, |(base, _)| *base)
+    }
+
+    /// The segment after this one; `None` for the active segment.
+    pub(in crate::storage) fn next_base(&self, base: i64) -> Option<i64> {
+        (base != self.active.base).then(|| self.sealed_end(base))
+    }
+
+    /// The offset at which a sealed segment ends.
+    pub(in crate::storage) fn sealed_end(&self, base: i64) -> i64 {
+        let next = self.sealed.range(base.saturating_add(1)..).next();
+        next.map_or(self.active.base, |(base, _)| *base)
+    }
+
+    /// The sealed segments from `base` on, and then the active one.
+    pub(in crate::storage) fn bases_from(&self, base: i64) -> impl Iterator<Item = i64> {
+        let sealed = self.sealed.range(base..).map(|(base, _)| *base);
+        sealed.chain([self.active.base])
+    }
+
+    /// The number of segments, with the active one.
+    pub(in crate::storage) fn count(&self) -> usize {
+        self.sealed.len() + 1
+    }
+
+    pub(in crate::storage) fn sealed(&self) -> &BTreeMap<i64, Sealed> {
+        &self.sealed
+    }
+
+    /// The base offsets within a range, as a copy that outlives changes to the log.
+    pub(in crate::storage) fn sealed_bases(&self, range: impl RangeBounds<i64>) -> Vec<i64> {
+        self.sealed.range(range).map(|(base, _)| *base).collect()
+    }
+
+    pub(in crate::storage) fn sealed_bytes(&self) -> u64 {
+        self.sealed_bytes
+    }
+
+    /// The size of the sealed segments whose base offsets are within a range.
+    pub(in crate::storage) fn sealed_bytes_in(&self, range: impl RangeBounds<i64>) -> u64 {
+        let within = self.sealed.range(range);
+        within.map(|(_, sealed)| sealed.bytes).sum()
+    }
+
+    pub(in crate::storage) fn last_sealed_bytes(&self) -> u64 {
+        let last = self.sealed.last_key_value();
+        last.map_or(0, |(_, sealed)| sealed.bytes)
+    }
+
+    /// What earlier reads have found; nothing for the active segment.
+    pub(in crate::storage) fn known(&self, base: i64) -> Known {
+        let sealed = self.sealed.get(&base);
+        sealed.map(|sealed| sealed.known).unwrap_or_default()
+    }
+
+    pub(in crate::storage) fn known_mut(&mut self, base: i64) -> Option<&mut Known> {
+        self.sealed.get_mut(&base).map(|sealed| &mut sealed.known)
+    }
+
+    /// The time of the last append to each sealed segment.
+    pub(in crate::storage) fn append_times(&self) -> &AppendTimes {
+        &self.append_times
+    }
+
+    /// Adds a segment that a roll has sealed, or that compaction has written.
     pub(in crate::storage) fn insert(&mut self, base: i64, bytes: u64, last_append_ms: i64) {
         self.put(base, bytes);
         self.append_times.insert(base, last_append_ms);
     }
 
-    /// Takes a segment out, with everything that is remembered of it. [`Log::forget_segment`](super::Log::forget_segment) is the one caller.
-    pub(super) fn forget(&mut self, base: i64) -> Forgotten<T> {
-        let (bytes, last_append_ms) = self.reopen(base);
+    fn put(&mut self, base: i64, bytes: u64) {
+        let sealed = Sealed {
+            bytes,
+            known: Known::default(),
+            serial: self.insertions,
+        };
+        let replaced = self.sealed.insert(base, sealed);
+        self.insertions += 1;
+        self.sealed_bytes = self.sealed_bytes + bytes - replaced.map_or(0, |old| old.bytes);
+    }
+
+    /// Removes a sealed segment, with everything that is known about it. Only
+    /// [`Log::forget_segment`](super::Log::forget_segment) calls this.
+    pub(super) fn remove(&mut self, base: i64) -> Removed<F::File> {
+        let (bytes, last_append_ms) = self.unseal(base);
         self.rebuilt.remove(&base);
-        Forgotten {
+        Removed {
             bytes,
             last_append_ms,
             in_use: self.in_use.take(base),
         }
     }
 
-    /// Makes a sealed segment the active one again. Gives its bytes and the time of its last append.
-    pub(in crate::storage) fn reopen(&mut self, base: i64) -> (u64, Option<i64>) {
-        let bytes = self.by_base.remove(&base).map_or(0, |sealed| sealed.bytes);
-        self.bytes -= bytes;
+    /// Removes a segment from the sealed ones, for example because it is active again. Returns
+    /// its size and the time of its last append.
+    pub(super) fn unseal(&mut self, base: i64) -> (u64, Option<i64>) {
+        let bytes = self.sealed.remove(&base).map_or(0, |sealed| sealed.bytes);
+        self.sealed_bytes -= bytes;
         (bytes, self.append_times.remove(base))
     }
 
-    /// What is remembered of a segment; `None` where there is no such.
-    pub(in crate::storage) fn known_mut(&mut self, base: i64) -> Option<&mut Known> {
-        self.by_base
-            .get_mut(&base)
-            .map(|segment| &mut segment.known)
-    }
-
-    /// Bytes of all .log files in it.
-    pub(in crate::storage) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// The base offsets within a range.
-    pub(in crate::storage) fn bases(&self, range: impl RangeBounds<i64>) -> Vec<i64> {
-        self.by_base.range(range).map(|(base, _)| *base).collect()
-    }
-
-    /// Bytes of the segments whose base offsets are within a range.
-    pub(in crate::storage) fn bytes_in(&self, range: impl RangeBounds<i64>) -> u64 {
-        self.by_base
-            .range(range)
-            .map(|(_, sealed)| sealed.bytes)
-            .sum()
-    }
-
-    /// When each segment was last appended to.
-    pub(in crate::storage) fn append_times(&self) -> &AppendTimes {
-        &self.append_times
-    }
-
-    /// Takes over from the same segments, opened before, which files readers may still send from.
+    /// After the log was reopened: takes over the files from which responses may still be sent.
     pub(in crate::storage) fn take_over_in_use(&mut self, before: &mut Self) {
         self.in_use = std::mem::take(&mut before.in_use);
     }
 }
 
-impl<T> Deref for Segments<T> {
-    type Target = BTreeMap<i64, Sealed>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.by_base
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::rc::Rc;
+    use std::path::Path;
 
     use super::*;
+    use crate::fs::mem::MemFs;
+    use crate::storage::LogConfig;
+    use crate::storage::segment::open_files::OpenFiles;
 
-    fn segments() -> Segments<u8> {
-        Segments::new([(0, 10), (5, 7)].into_iter(), AppendTimes::default())
+    /// Sealed segments at 3 and 5, and the active one at 20.
+    fn segments() -> Segments<MemFs> {
+        let files = OpenFiles::alone(MemFs::new());
+        let active = Active::create(&files, Path::new("/"), 20, &LogConfig::default(), 0);
+        let sealed = [(3, 10), (5, 7)].into_iter();
+        Segments::new(sealed, active.expect("create"), AppendTimes::default())
+    }
+
+    #[test]
+    fn the_floor_is_the_greatest_base_at_or_below_an_offset_or_else_the_first() {
+        let floors = [0, 3, 4, 5, 19, 20, 99].map(|offset| segments().floor(offset));
+        assert_eq!(floors, [3, 3, 3, 5, 5, 20, 20]);
     }
 
     #[test]
@@ -175,26 +232,26 @@ mod tests {
         let mut segments = segments();
         segments.insert(5, 3, 0);
         segments.insert(9, 1, 0);
-        segments.forget(0);
-        segments.forget(0);
-        assert_eq!(segments.bytes(), 4);
-        assert_eq!(segments.reopen(9).0, 1);
-        assert_eq!(segments.bytes(), 3);
+        segments.remove(3);
+        segments.remove(3);
+        assert_eq!(segments.sealed_bytes(), 4);
+        assert_eq!(segments.unseal(9).0, 1);
+        assert_eq!(segments.sealed_bytes(), 3);
     }
 
     #[test]
-    fn nothing_is_remembered_of_a_segment_that_is_forgotten() {
+    fn nothing_is_remembered_of_a_removed_segment() {
         let mut segments = segments();
-        segments.insert(0, 10, 77);
-        assert!(segments.rebuilt.insert(0));
-        let file = Rc::new(1);
-        segments.in_use.remember(0, &file);
-        let forgotten = segments.forget(0);
-        assert_eq!((forgotten.bytes, forgotten.last_append_ms), (10, Some(77)));
-        assert_eq!(forgotten.in_use.len(), 1);
-        assert_eq!(segments.append_times().get(0), None);
+        segments.insert(3, 10, 77);
+        assert!(segments.rebuilt.insert(3));
+        let file = segments.active.log.get().expect("open");
+        segments.in_use.remember(3, &file);
+        let removed = segments.remove(3);
+        assert_eq!((removed.bytes, removed.last_append_ms), (10, Some(77)));
+        assert_eq!(removed.in_use.len(), 1);
+        assert_eq!(segments.append_times().get(3), None);
         assert!(
-            segments.rebuilt.insert(0),
+            segments.rebuilt.insert(3),
             "a new one of that name is rebuilt again"
         );
         assert!(segments.in_use.take_all().is_empty());
@@ -203,9 +260,9 @@ mod tests {
     #[test]
     fn a_segment_that_is_active_again_keeps_its_readers() {
         let mut segments = segments();
-        let file = Rc::new(1);
+        let file = segments.active.log.get().expect("open");
         segments.in_use.remember(5, &file);
-        segments.reopen(5);
+        segments.unseal(5);
         assert_eq!(segments.in_use.take_all().len(), 1);
     }
 }

@@ -28,12 +28,12 @@ impl<F: Fs> Log<F> {
     pub(in crate::storage) fn update_size_limit(&mut self) {
         let mut limit = u64::from(self.config.segment_bytes);
         if self.config.has_automatic_segments {
-            let name = format!("{}/{}", self.label(), self.active.base);
+            let name = format!("{}/{}", self.label(), self.segments.active.base);
             let hash = murmur2(name.as_bytes()).cast_unsigned();
-            let (sealed, active) = (self.segments.bytes(), self.active.now.bytes);
+            let (sealed, active) = (self.segments.sealed_bytes(), self.segments.active.now.bytes);
             limit = limit.min(automatic_limit(sealed, active, hash));
         }
-        self.active.size_limit = limit;
+        self.segments.active.size_limit = limit;
     }
 }
 

@@ -134,9 +134,9 @@ impl Snapshots {
 impl<F: Fs> Log<F> {
     /// Takes down the producers behind a roll. What the active segment holds already is a batch of single records, whose sender nobody knows.
     pub(super) fn take_producers(&mut self) {
-        self.take_producers_below(self.active.base);
-        if self.active.layout == Layout::V3 {
-            self.snapshots.bytes = self.active.written.bytes;
+        self.take_producers_below(self.segments.active.base);
+        if self.segments.active.layout == Layout::V3 {
+            self.snapshots.bytes = self.segments.active.written.bytes;
         }
     }
 
@@ -172,7 +172,7 @@ impl<F: Fs> Log<F> {
     fn snapshot(&self, end: i64) -> Snapshot {
         Snapshot {
             text: self.producers.text(end),
-            active: self.active.base,
+            active: self.segments.active.base,
             indexes: self
                 .producers
                 .transactions
@@ -325,7 +325,7 @@ impl<F: Fs> Log<F> {
         self.producers
             .transactions
             .write_indexes(&self.context, &self.dir);
-        if self.active.layout == Layout::V3 {
+        if self.segments.active.layout == Layout::V3 {
             self.snapshots.bytes += bytes;
         }
     }

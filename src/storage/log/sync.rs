@@ -196,7 +196,7 @@ impl<F: Fs> Log<F> {
             .segments
             .iter()
             .map(|segment| &segment.files.log);
-        let closed = self.active.log.tell_failure();
+        let closed = self.segments.active.log.tell_failure();
         let closed = closed.and_then(|()| sealed.try_for_each(SegmentFile::tell_failure));
         self.synced(closed)
     }
@@ -302,7 +302,7 @@ impl<F: Fs> Log<F> {
     /// Writes `append-times` after a roll, unless that would cost much more than the roll.
     pub(super) fn write_append_times_if_due(&mut self) {
         let times = self.segments.append_times();
-        if !times.count_roll(self.last_sealed_bytes()) {
+        if !times.count_roll(self.segments.last_sealed_bytes()) {
             return;
         }
         // An earlier write must not overtake this one.
@@ -314,11 +314,6 @@ impl<F: Fs> Log<F> {
         } else {
             self.write_append_times();
         }
-    }
-
-    pub(super) fn last_sealed_bytes(&self) -> u64 {
-        let last = self.segments.range(i64::MIN..).next_back();
-        last.map_or(0, |(_, segment)| segment.bytes)
     }
 
     /// Writes `append-times`. A failure is no harm: the file may lag behind.
@@ -360,8 +355,8 @@ impl<F: Fs> Log<F> {
             return None;
         }
         let syncs = [
-            ("index", self.active.index.background_sync()?),
-            ("timeindex", self.active.time.background_sync()?),
+            ("index", self.segments.active.index.background_sync()?),
+            ("timeindex", self.segments.active.time.background_sync()?),
         ];
         let spawn = |(suffix, sync)| (suffix, self.context.fs.spawn_syncs(vec![sync]));
         Some(IndexSyncs(syncs.map(spawn)))

@@ -86,8 +86,8 @@ fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: bool) -> Result<
         Err(io::ErrorKind::StorageFull.into())
     } else {
         cut.tried_ms = Some(now_ms);
-        let (context, segment) = (&*log.context, (&*log.dir, log.active.base));
-        let file = log.active.log.get();
+        let (context, segment) = (&*log.context, (&*log.dir, log.segments.active.base));
+        let file = log.segments.active.log.get();
         file.and_then(|file| quarantine(context, &label, segment, &file, cut.position, syncs))
     };
     copied.map_err(|error| log.active_error("quarantine the torn write", error))
@@ -98,7 +98,7 @@ fn truncate<F: Fs>(log: &mut Log<F>, syncs: bool) -> Result<(), Error> {
     let Some(cut) = log.pending_cut else {
         return Ok(());
     };
-    let file = &log.active.log;
+    let file = &log.segments.active.log;
     let result = file.set_len(cut.position);
     let result = result.and_then(|()| if syncs { file.sync_data() } else { Ok(()) });
     if let Err(error) = &result {
@@ -110,7 +110,7 @@ fn truncate<F: Fs>(log: &mut Log<F>, syncs: bool) -> Result<(), Error> {
 /// Call it once the truncation is durable.
 fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
     log.pending_cut = None;
-    if log.active.must_roll {
+    if log.segments.active.must_roll {
         log.roll(now_ms, true)?;
     }
     Ok(())

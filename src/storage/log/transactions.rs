@@ -192,7 +192,7 @@ impl<F: Fs> Log<F> {
         }
         let (fs, path) = (
             &self.context.fs,
-            segment_file(&self.dir, self.active.base, TXN_INDEX),
+            segment_file(&self.dir, self.segments.active.base, TXN_INDEX),
         );
         let created = fs.open(&path, OpenMode::CreateOrKeep).map(drop);
         created
@@ -202,7 +202,7 @@ impl<F: Fs> Log<F> {
 
     /// Drops the aborts whose records retention or a durably completed compaction has removed.
     pub(in crate::storage) fn drop_obsolete_aborts(&mut self) {
-        let floor = self.cleaned.dirty().max(self.first_base());
+        let floor = self.cleaned.dirty().max(self.segments.first_base());
         self.producers.transactions.raise_floor(floor);
     }
 }

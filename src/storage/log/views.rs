@@ -32,35 +32,6 @@ const READ_BUFFER_BYTES_MAX: usize = 2 << 20;
 const MISLED_BYTES_MIN: u32 = 1024 * 1024;
 
 impl<F: Fs> Log<F> {
-    /// The base of the first segment.
-    pub(in crate::storage) fn first_base(&self) -> i64 {
-        let first = self.segments.first_key_value();
-        first.map_or(self.active.base, |(base, _)| *base)
-    }
-
-    /// The base of the segment that holds `offset` or would.
-    pub(in crate::storage) fn floor_base(&self, offset: i64) -> i64 {
-        if offset >= self.active.base {
-            return self.active.base;
-        }
-        let floor = self.segments.range(..=offset).next_back();
-        floor.map_or_else(|| self.first_base(), |(base, _)| *base)
-    }
-
-    /// The base of the segment behind one.
-    pub(in crate::storage) fn next_base(&self, base: i64) -> Option<i64> {
-        if base == self.active.base {
-            return None;
-        }
-        let next = self.segments.range(base + 1..).next();
-        Some(next.map_or(self.active.base, |(base, _)| *base))
-    }
-
-    /// The offset at which a sealed segment ends.
-    pub(in crate::storage) fn sealed_end(&self, base: i64) -> i64 {
-        self.next_base(base).unwrap_or(self.active.base)
-    }
-
     /// Keeps the most recent of the following writes in memory, for readers at the end of the log.
     pub(crate) fn enable_tail_cache(&self) {
         self.context.tails.enable(self.id);
@@ -68,7 +39,7 @@ impl<F: Fs> Log<F> {
 
     fn cached_tail(&self, base: i64) -> Option<Rc<MemoryRange>> {
         // Compaction can rewrite any other segment.
-        (base == self.active.base).then(|| self.context.tails.get(self.id, base))?
+        (base == self.segments.active.base).then(|| self.context.tails.get(self.id, base))?
     }
 
     /// A range of a segment for a reader: from the tail cache if it is there and at most `copy_bytes_max` long, otherwise from the file.
@@ -110,17 +81,24 @@ impl<F: Fs> Log<F> {
     ) -> Result<T, Error> {
         let failed = |error| Error::io("read", &segment_file(&self.dir, base, "log"))(error);
         let (opened, files);
-        let (log, index, time, layout, mut limit) = if base == self.active.base {
-            let active = &self.active;
+        let (log, index, time, layout, mut limit) = if base == self.segments.active.base {
+            let active = &self.segments.active;
             opened = active.log.get().map_err(failed)?;
             let bytes = active.written.bytes;
             (&opened, &active.index, &active.time, active.layout, bytes)
         } else {
             files = self.open_sealed(base).map_err(failed)?;
-            let bytes = self.segments.get(&base).map_or(0, |sealed| sealed.bytes);
+            let bytes = self
+                .segments
+                .sealed()
+                .get(&base)
+                .map_or(0, |sealed| sealed.bytes);
             (&files.log, &files.index, &files.time, files.layout, bytes)
         };
-        let mut upper = self.next_base(base).unwrap_or(self.marks.written().offset);
+        let mut upper = self
+            .segments
+            .next_base(base)
+            .unwrap_or(self.marks.written().offset);
         let published = self.marks.published();
         if base == published.base {
             (upper, limit) = (published.offset, published.position);
@@ -159,7 +137,11 @@ impl<F: Fs> Log<F> {
         &mut self,
         base: i64,
     ) -> Result<Option<i64>, Error> {
-        let known = self.segments.get(&base).map(|segment| segment.known);
+        let known = self
+            .segments
+            .sealed()
+            .get(&base)
+            .map(|segment| segment.known);
         if let Some(largest) = known.and_then(|known| known.largest_timestamp) {
             return Ok(Some(largest));
         }
@@ -184,8 +166,12 @@ impl<F: Fs> Log<F> {
         SealedName {
             dir: &self.dir,
             base,
-            upper: self.next_base(base).unwrap_or(self.marks.next()),
-            size: self.segments.get(&base).map_or(0, |segment| segment.bytes),
+            upper: self.segments.next_base(base).unwrap_or(self.marks.next()),
+            size: self
+                .segments
+                .sealed()
+                .get(&base)
+                .map_or(0, |segment| segment.bytes),
             interval: self.config.index_interval_bytes,
         }
     }
@@ -220,9 +206,9 @@ impl<F: Fs> Log<F> {
     /// Rebuilds the indexes of a segment that misled a lookup, once for each segment; the next lookup opens them anew. Returns whether it
     /// did.
     pub(in crate::storage) fn mend_index(&mut self, base: i64) -> bool {
-        let is_active = base == self.active.base;
+        let is_active = base == self.segments.active.base;
         // A later lookup tries again: now unwritten rows would be lost, or the files are being renamed.
-        let must_wait = is_active && self.active.now != self.active.written
+        let must_wait = is_active && self.segments.active.now != self.segments.active.written
             || self.renames.files_of(base).is_some()
             || !self.health.may_change_files();
         if must_wait || !self.segments.rebuilt.insert(base) {
@@ -255,7 +241,7 @@ impl<F: Fs> Log<F> {
         while let Some(&base) = self.health.unindexed.first()
             && cost < RESTORE_BYTES_MAX
         {
-            if let Some(segment) = self.segments.get(&base) {
+            if let Some(segment) = self.segments.sealed().get(&base) {
                 cost += segment.bytes.max(RESTORE_BYTES_MAX / 16);
                 self.segments.rebuilt.remove(&base);
                 let checked = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
@@ -273,17 +259,21 @@ impl<F: Fs> Log<F> {
     }
 
     fn mend_active(&mut self) -> io::Result<()> {
-        let old_rows = (self.active.index.len(), self.active.time.len());
+        let old_rows = (
+            self.segments.active.index.len(),
+            self.segments.active.time.len(),
+        );
         // A mapped file must not be cut: reading the lost part would kill the process.
-        self.active.unmap_indexes();
+        self.segments.active.unmap_indexes();
         let name = SealedName {
-            size: self.active.written.bytes,
-            ..self.sealed_name(self.active.base)
+            size: self.segments.active.written.bytes,
+            ..self.sealed_name(self.segments.active.base)
         };
         let rebuilt = self.rebuild_indexes(&name);
         let rows = rebuilt.map(|files| (files.index.len(), files.time.len()));
         // After a failure the old rows stay, and lookups pass over the wrong ones as before.
-        let mapped = (self.active).map_indexes(*rows.as_ref().unwrap_or(&old_rows), &self.config);
+        let mapped =
+            (self.segments.active).map_indexes(*rows.as_ref().unwrap_or(&old_rows), &self.config);
         rows.and(mapped)
     }
 

@@ -57,7 +57,7 @@ impl<F: Fs> Log<F> {
 
     /// Whether [`Log::check_before_read`] can save a read of batches any work.
     pub(crate) fn can_check_before_read(&self) -> bool {
-        self.active.layout == Layout::V3 && !self.health.is_damaged
+        self.segments.active.layout == Layout::V3 && !self.health.is_damaged
     }
 
     /// Checks the range of a read of batches, at least one slice of it. Returns the intact bytes,
@@ -88,7 +88,7 @@ impl<F: Fs> Log<F> {
     /// The index of the check for this read, which is added or extended as needed.
     fn check_ahead_of(&mut self, offset: i64, max_bytes: u64) -> Option<usize> {
         self.check_range(offset).ok()?;
-        let base = self.floor_base(offset);
+        let base = self.segments.floor(offset);
         let lookup = self.with_view(base, |view, window| {
             // The check itself compares the first batch's checksum.
             let look = Look::Whole { trusted_from: 0 };

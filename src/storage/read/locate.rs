@@ -39,7 +39,7 @@ impl<F: Fs> Log<F> {
         let newest = self.marks.newest();
         let (base, start) = (newest.base, (newest.position, asked));
         if newest.offset == asked
-            && base == self.active.base
+            && base == self.segments.active.base
             && let Some(Located::Found(found)) = self.with_view(base, |view, window| {
                 view.scan(window, start, asked, look, &mut Trail::default())
             })?
@@ -48,7 +48,7 @@ impl<F: Fs> Log<F> {
             return Ok(Some((base, found)));
         }
         let mut offset = asked;
-        let mut base = self.floor_base(offset);
+        let mut base = self.segments.floor(offset);
         loop {
             let (located, _) = self.locate_in(base, offset, look)?;
             match located {
@@ -70,7 +70,7 @@ impl<F: Fs> Log<F> {
     /// The offsets of the batch that holds `offset`, or else that offset alone. It is only a hint: no checksum is verified, and errors are left to the read.
     pub(crate) fn batch_around(&mut self, offset: i64) -> Range<i64> {
         let located = self.check_range(offset).and_then(|()| {
-            let base = self.floor_base(offset);
+            let base = self.segments.floor(offset);
             self.with_view(base, |view, window| {
                 view.locate(window, offset.max(base), Look::Whole { trusted_from: 0 })
             })
@@ -106,11 +106,18 @@ impl<F: Fs> Log<F> {
     /// have made it.
     pub(super) fn pass_segment(&mut self, base: i64, offset: i64) -> Result<Option<i64>, Error> {
         let published = self.marks.published();
-        let next = self.next_base(base).filter(|_| base != published.base);
+        let next = self
+            .segments
+            .next_base(base)
+            .filter(|_| base != published.base);
         let gap_end = next.unwrap_or(published.offset);
         if offset < gap_end && self.may_lack_records(base) {
-            let bytes = self.segments.get(&base).map(|segment| segment.bytes);
-            let position = bytes.unwrap_or(self.active.written.bytes);
+            let bytes = self
+                .segments
+                .sealed()
+                .get(&base)
+                .map(|segment| segment.bytes);
+            let position = bytes.unwrap_or(self.segments.active.written.bytes);
             return Err(self.damage(base, position, offset, gap_end));
         }
         Ok(next)

@@ -15,18 +15,18 @@ impl<F: Fs> Log<F> {
     #[must_use]
     pub fn segment_after(&self, base: Option<i64>) -> Option<i64> {
         match base {
-            None => Some(self.first_base()),
-            Some(base) if base >= self.active.base => None,
-            Some(base) => self.next_base(base),
+            None => Some(self.segments.first_base()),
+            Some(base) if base >= self.segments.active.base => None,
+            Some(base) => self.segments.next_base(base),
         }
     }
 
     /// The broker's clock at the last append; `None` if all segments are empty.
     pub(crate) fn last_write_ms(&self) -> Option<i64> {
-        if self.active.now.bytes > 0 {
-            return Some(self.active.last_append_ms);
+        if self.segments.active.now.bytes > 0 {
+            return Some(self.segments.active.last_append_ms);
         }
-        let (base, _) = self.segments.last_key_value()?;
+        let (base, _) = self.segments.sealed().last_key_value()?;
         self.segments.append_times().get(*base)
     }
 
@@ -36,7 +36,7 @@ impl<F: Fs> Log<F> {
     /// `Io`.
     pub fn segment_overview(&mut self, base: i64) -> Result<SegmentOverview, Error> {
         let info = self.segment_info(base)?;
-        let end = self.next_base(base);
+        let end = self.segments.next_base(base);
         Ok(SegmentOverview {
             info,
             is_active: end.is_none(),
@@ -51,7 +51,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn index_rows(&mut self, base: i64, max: u64) -> Result<Option<IndexRows>, Error> {
-        if base != self.active.base && !self.segments.contains_key(&base) {
+        if base != self.segments.active.base && !self.segments.sealed().contains_key(&base) {
             return Ok(None);
         }
         self.with_view(base, |view, _| {

@@ -74,9 +74,10 @@ impl<F: Fs> Log<F> {
         if self.check_range(offset).is_err() || self.residency().contains(offset, now) {
             return true;
         }
-        let base = self.floor_base(offset);
+        let base = self.segments.floor(offset);
         let found = self.check_segment(base, offset, read).filter(|found| {
             let next = self
+                .segments
                 .next_base(base)
                 .filter(|next| found.bytes_left > 0 && *next < self.high_watermark());
             next.is_none_or(|next| {
@@ -100,7 +101,7 @@ impl<F: Fs> Log<F> {
     /// `None` while the bytes are being loaded.
     fn check_segment(&mut self, base: i64, offset: i64, read: Prefetch) -> Option<Resident> {
         let context = &self.context;
-        if base != self.active.base
+        if base != self.segments.active.base
             && !context
                 .handles
                 .prefetch(&context.fs, self.id, &self.sealed_name(base))

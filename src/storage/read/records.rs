@@ -193,14 +193,14 @@ impl<F: Fs> Log<F> {
             return Err(self.out_of_range(offset));
         }
         // `from` is above the offset asked for, once a batch was passed that has no record from there on.
-        let (mut base, mut from) = (self.floor_base(offset), offset);
+        let (mut base, mut from) = (self.segments.floor(offset), offset);
         loop {
             let (located, trail) =
                 self.locate_in(base, from.max(base), Look::Inside(CrcMode::Check))?;
             let mut explanation = Explanation {
                 segment: base,
                 segments: self.segment_count() as u64,
-                bases: (self.first_base(), self.active.base),
+                bases: (self.segments.first_base(), self.segments.active.base),
                 index: trail.step,
                 scanned_bytes: trail.scanned_bytes,
                 passed_over: trail.passed_over,
@@ -283,14 +283,13 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn segments(&mut self) -> Result<Vec<SegmentInfo>, Error> {
-        let mut bases = self.segments.bases(..);
-        bases.push(self.active.base);
+        let bases: Vec<i64> = self.segments.bases_from(i64::MIN).collect();
         bases.iter().map(|&base| self.segment_info(base)).collect()
     }
 
     pub(super) fn segment_info(&mut self, base: i64) -> Result<SegmentInfo, Error> {
         // After a failed roll, an empty active segment may have no file.
-        if base == self.active.base && base >= self.marks.next() {
+        if base == self.segments.active.base && base >= self.marks.next() {
             return Ok(SegmentInfo {
                 base_offset: base,
                 bytes: 0,
@@ -300,7 +299,11 @@ impl<F: Fs> Log<F> {
                 last_timestamp: None,
             });
         }
-        let known = self.segments.get(&base).map(|segment| segment.known);
+        let known = self
+            .segments
+            .sealed()
+            .get(&base)
+            .map(|segment| segment.known);
         let info = match known.and_then(|known| known.info) {
             Some(info) => info,
             None => self.with_view(base, segment_info)?,
@@ -322,8 +325,11 @@ impl<F: Fs> Log<F> {
     pub fn record_count(&self) -> u64 {
         let offsets = self.marks.published().offset.abs_diff(self.earliest);
         let removed = self.cleaned.records().iter().filter_map(|(&base, &count)| {
-            self.segments.get(&base)?;
-            let next = self.next_base(base).filter(|next| *next > self.earliest)?;
+            self.segments.sealed().get(&base)?;
+            let next = self
+                .segments
+                .next_base(base)
+                .filter(|next| *next > self.earliest)?;
             let span = next.abs_diff(base.max(self.earliest));
             Some(span.saturating_sub(count))
         });

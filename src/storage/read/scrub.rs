@@ -33,11 +33,11 @@ type Identity = (u64, Option<u64>);
 
 /// `None` while the segment's name may belong to another file.
 fn identity<F: Fs>(log: &Log<F>, base: i64) -> Option<Identity> {
-    if base == log.active.base {
+    if base == log.segments.active.base {
         return Some((log.id, None));
     }
     let is_renamed = log.renames.files_of(base).is_some();
-    let sealed = log.segments.get(&base).filter(|_| !is_renamed)?;
+    let sealed = log.segments.sealed().get(&base).filter(|_| !is_renamed)?;
     Some((log.id, Some(sealed.serial)))
 }
 
@@ -65,14 +65,14 @@ pub(crate) struct SegmentCheck {
 impl SegmentCheck {
     /// A check of the segment with `offset`; `None` if readers see nothing from there on.
     pub(crate) fn begin<F: Fs>(log: &Log<F>, offset: i64) -> Option<Self> {
-        let (offset, published) = (offset.max(log.first_base()), log.marks.published());
+        let (offset, published) = (offset.max(log.segments.first_base()), log.marks.published());
         if offset >= published.offset || log.is_offline() {
             return None;
         }
-        let base = log.floor_base(offset);
-        let (upper, size) = match log.segments.get(&base) {
-            Some(sealed) if log.sealed_end(base) <= published.offset => {
-                (log.sealed_end(base), sealed.bytes)
+        let base = log.segments.floor(offset);
+        let (upper, size) = match log.segments.sealed().get(&base) {
+            Some(sealed) if log.segments.sealed_end(base) <= published.offset => {
+                (log.segments.sealed_end(base), sealed.bytes)
             }
             _ => (published.offset, published.position),
         };
@@ -246,7 +246,7 @@ impl SegmentCheck {
 impl<F: Fs> Log<F> {
     /// The first offset of each damaged stretch that startup, a reader or a check has met.
     pub(crate) fn damaged_offsets(&self) -> impl Iterator<Item = i64> {
-        let first_base = self.first_base();
+        let first_base = self.segments.first_base();
         self.health
             .damaged_offsets()
             .filter(move |offset| *offset >= first_base)

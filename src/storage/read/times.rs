@@ -33,8 +33,8 @@ impl<F: Fs> Log<F> {
     /// The first offset of damage that no intact record separates from `offset`.
     fn damage_just_before(&mut self, offset: i64) -> Result<Option<i64>, Error> {
         let mut first = offset;
-        while first > self.earliest.max(self.first_base()) {
-            let base = self.floor_base(first - 1);
+        while first > self.earliest.max(self.segments.first_base()) {
+            let base = self.segments.floor(first - 1);
             let end =
                 self.with_view(base, |view, window| intact_end_before(view, window, offset))?;
             first = end.unwrap_or(base).max(self.earliest);
@@ -56,19 +56,19 @@ impl<F: Fs> Log<F> {
             return Ok(None);
         }
         let log_start = self.earliest;
-        let mut base = self.floor_base(log_start);
+        let mut base = self.segments.floor(log_start);
         loop {
             // Such a segment has no visible record, and after a failed roll no file.
             if base >= self.marks.published().offset {
                 return Ok(None);
             }
             if self.is_earlier(base, timestamp)?
-                && let Some(next) = self.next_base(base)
+                && let Some(next) = self.segments.next_base(base)
             {
                 base = next;
                 continue;
             }
-            let is_active = base == self.active.base;
+            let is_active = base == self.segments.active.base;
             let Answer { found, is_odd } = self.with_view(base, |view, window| {
                 find_time(view, window, timestamp, log_start, is_active)
             })?;
@@ -78,7 +78,7 @@ impl<F: Fs> Log<F> {
             if found.is_some() || base == self.marks.published().base {
                 return Ok(found);
             }
-            let Some(next) = self.next_base(base) else {
+            let Some(next) = self.segments.next_base(base) else {
                 return Ok(None);
             };
             base = next;
@@ -94,10 +94,11 @@ impl<F: Fs> Log<F> {
         };
         let is_passed =
             |sealed: &Sealed| timestamp.is_none() || sealed.known.largest_timestamp < timestamp;
-        let mut from = self.first_base();
+        let mut from = self.segments.first_base();
         loop {
             let mut passed = self
                 .segments
+                .sealed()
                 .range(from..)
                 .take_while(|(_, sealed)| is_passed(sealed));
             let Some((&base, _)) = passed.find(|(_, sealed)| !is_loaded(sealed)) else {
@@ -108,7 +109,7 @@ impl<F: Fs> Log<F> {
                 Some(_) => drop(self.largest_timestamp(base)),
                 None => drop(self.segment_info(base)),
             }
-            let has_progressed = self.segments.get(&base).is_some_and(is_loaded);
+            let has_progressed = self.segments.sealed().get(&base).is_some_and(is_loaded);
             if has_progressed && budget.is_spent() {
                 return false;
             }
@@ -118,7 +119,7 @@ impl<F: Fs> Log<F> {
 
     /// Whether all records of a sealed segment are before a time.
     fn is_earlier(&mut self, base: i64, timestamp: i64) -> Result<bool, Error> {
-        if base == self.active.base || base == self.marks.published().base {
+        if base == self.segments.active.base || base == self.marks.published().base {
             return Ok(false);
         }
         let largest = self.largest_timestamp(base)?;
@@ -130,14 +131,14 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// A time index that can neither be read nor rebuilt.
     pub fn largest_of_all(&mut self) -> Result<Option<i64>, Error> {
-        let active = &self.active;
+        let active = &self.segments.active;
         // Few records have a row, and readers may not see the newest record yet.
         let rows = [active.written.max_timestamp, active.time.last()];
         let seen_end = self.marks.published().offset;
         let is_seen = |row: &TimeRow| active.base + i64::from(row.relative) < seen_end;
         let newest = rows.into_iter().flatten().find(is_seen);
         let mut largest = newest.map(|row| row.timestamp);
-        for base in self.segments.bases(..) {
+        for base in self.segments.sealed_bases(..) {
             largest = largest.max(self.largest_timestamp(base)?);
         }
         Ok(largest)

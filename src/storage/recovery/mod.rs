@@ -231,12 +231,11 @@ impl<'o, F: Fs> Opening<'o, F> {
         let sealed = std::mem::take(&mut listing.logs).into_iter();
         let sealed = sealed.filter(|(base, _)| *base != active_base);
         let sealed = sealed.map(|(base, bytes)| (base, cleaned.good_bytes(base, bytes)));
-        let segments = Segments::new(sealed, append_times);
-        let first_base = segments.keys().next().copied().unwrap_or(active_base);
+        let segments = Segments::new(sealed, last.active, append_times);
         let end = Mark {
             offset: next_offset,
             base: active_base,
-            position: last.active.written.bytes,
+            position: segments.active.written.bytes,
         };
         let mut health = std::mem::take(&mut self.health);
         health.unindexed.append(&mut listing.unindexed);
@@ -248,9 +247,8 @@ impl<'o, F: Fs> Opening<'o, F> {
             partition: self.partition,
             dir: self.dir.clone(),
             config: self.config,
-            earliest: log_start.max(first_base),
+            earliest: log_start.max(segments.first_base()),
             segments,
-            active: last.active,
             marks: Marks::new(end),
             trust: Trust::default(),
             epochs: EpochHistory::new(context.checkpoints.leader_epoch()),
@@ -268,19 +266,22 @@ impl<'o, F: Fs> Opening<'o, F> {
             health,
         };
         // Appends never leave a gap within a segment.
-        log.active.must_roll |= next_offset > last.end_offset;
+        log.segments.active.must_roll |= next_offset > last.end_offset;
         Ok(log)
     }
 
     /// Truncates a torn write, or replaces an empty active segment whose base offset is below the
     /// log end. On a full disk, the next append tries again. Then advances the recovery point.
     fn prepare_for_appends(&self, log: &mut Log<F>) -> Result<(), Error> {
-        let is_empty_below_end = log.marks.next() > log.active.base && log.active.now.bytes == 0;
+        let is_empty_below_end =
+            log.marks.next() > log.segments.active.base && log.segments.active.now.bytes == 0;
         let prepared = match log.pending_cut {
             // `sync_opened` truncates all logs together.
             Some(_) if self.defers_syncs => Ok(()),
             Some(_) => log.cut_pending(self.now_ms),
-            None if is_empty_below_end && log.active.must_roll => log.roll(self.now_ms, true),
+            None if is_empty_below_end && log.segments.active.must_roll => {
+                log.roll(self.now_ms, true)
+            }
             None => Ok(()),
         };
         match prepared {
@@ -293,8 +294,8 @@ impl<'o, F: Fs> Opening<'o, F> {
         let checkpoints = &self.context.checkpoints;
         // The partition may have been copied into a directory whose format has no batches yet. If
         // raising the format fails, the next write tries again.
-        if log.active.layout == Layout::V3
-            && log.active.written.bytes > 0
+        if log.segments.active.layout == Layout::V3
+            && log.segments.active.written.bytes > 0
             && let Err(error) = checkpoints.allow_batches()
         {
             log::error!("{}: {error}", self.label());

@@ -33,7 +33,7 @@ impl<F: Fs> Opening<'_, F> {
         listing: &Listing,
     ) -> Result<bool, Error> {
         Ok(self.has_batches
-            || log.active.layout == Layout::V3
+            || log.segments.active.layout == Layout::V3
             || listing.has_producers
             || listing.has_txn_index
             || self.has_recent_batches(log)?)
@@ -45,7 +45,7 @@ impl<F: Fs> Opening<'_, F> {
         // The clock may have stepped ahead during the restart.
         let newest_ms = self.written_ms.values().max();
         let now_ms = newest_ms.map_or(self.now_ms, |&ms| ms.min(self.now_ms));
-        let newest = log.segments.range(i64::MIN..).rev();
+        let newest = log.segments.sealed().range(i64::MIN..).rev();
         for (&base, _) in newest.take(CHECKED_SEGMENTS_MAX) {
             let appended_ms = log.segments.append_times().get(base);
             let last_ms = self.written_ms.get(&base).copied().max(appended_ms);
@@ -73,7 +73,7 @@ impl<F: Fs> Opening<'_, F> {
         listing: &Listing,
     ) -> Result<(), Error> {
         let (fs, has_txn_index) = (&self.context.fs, listing.has_txn_index);
-        let (start, end) = (log.first_base(), log.marks.next());
+        let (start, end) = (log.segments.first_base(), log.marks.next());
         let may_write = log.health.may_change_files();
         let mut snapshot_end = None;
         if listing.has_producers
@@ -113,7 +113,7 @@ impl<F: Fs> Opening<'_, F> {
         log.snapshots.is_stale = log.snapshots.bytes > 0 && log.producer_count() > 0;
         log.drop_obsolete_aborts();
         // Retention may delete the replayed segments next.
-        if replay_from < log.active.base && log.marks.is_durable() && may_write {
+        if replay_from < log.segments.active.base && log.marks.is_durable() && may_write {
             log.take_recovered_producers();
         }
         Ok(())
@@ -145,12 +145,13 @@ impl<F: Fs> Opening<'_, F> {
         snapshot_end: Option<i64>,
     ) -> Result<(), Error> {
         let (config, now_ms) = (&self.config, self.now_ms);
-        let mut bases = log.segments.bases(log.floor_base(from_offset)..);
-        bases.push(log.active.base);
+        let first = log.segments.floor(from_offset);
+        let bases: Vec<i64> = log.segments.bases_from(first).collect();
         let mut producers = std::mem::take(&mut log.producers);
         let (mut result, mut audited) = (Ok(()), None);
         for base in bases {
-            let active = (base == log.active.base).then_some(log.active.last_append_ms);
+            let active =
+                (base == log.segments.active.base).then_some(log.segments.active.last_append_ms);
             let sealed = log.segments.append_times().get(base);
             let appended_ms = active.or(sealed).or(Some(now_ms));
             let has_open = !producers.transactions.open().is_empty();

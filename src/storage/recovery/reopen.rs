@@ -56,7 +56,7 @@ impl<F: Fs> Log<F> {
         // A mark may point to the end of the previous segment, which retention or compaction may
         // have deleted. A segment after the written end does not count: a failed rollback may have
         // removed its files.
-        if self.floor_base(end.offset) == end.offset && end.offset <= written.base {
+        if self.segments.floor(end.offset) == end.offset && end.offset <= written.base {
             (end.base, end.position) = (end.offset, 0);
         }
         end
@@ -78,8 +78,8 @@ impl<F: Fs> Log<F> {
     /// batch that could not be rolled back.
     fn remove_refused(&mut self, end: Mark) -> io::Result<()> {
         // Readers continue with what is left of a sealed segment.
-        if end.base < self.active.base {
-            let last_append_ms = self.active.last_append_ms;
+        if end.base < self.segments.active.base {
+            let last_append_ms = self.segments.active.last_append_ms;
             self.context.handles.forget(self.id, end.base);
             self.segments.insert(end.base, end.position, last_append_ms);
         }
@@ -108,8 +108,12 @@ fn rewrite_unsynced<F: Fs>(log: &mut Log<F>) -> Result<(), Error> {
     let (durable, end) = (log.marks.durable(), log.accepted_end());
     log.remove_refused(end)
         .map_err(Error::io("rollback", &log.dir))?;
-    let first = log.floor_base(durable.offset).min(end.base);
-    let sealed = log.segments.range(first..end.base).map(|(base, _)| *base);
+    let first = log.segments.floor(durable.offset).min(end.base);
+    let sealed = log
+        .segments
+        .sealed()
+        .range(first..end.base)
+        .map(|(base, _)| *base);
     let bases: Vec<i64> = sealed.chain([end.base]).collect();
     let mut budget = REWRITE_BYTES_MAX;
     for base in bases {
@@ -145,7 +149,7 @@ fn rewrite<T: File>(file: &T, from: u64, budget: &mut u64) -> io::Result<()> {
 fn replace_with_recovered<F: Fs>(old: &mut Log<F>, now_ms: i64) -> Result<bool, Error> {
     let high_watermark = (!old.is_offline()).then(|| old.high_watermark());
     // Recovery may truncate the indexes, and reading a truncated mapping would kill the process.
-    old.active.unmap_indexes();
+    old.segments.active.unmap_indexes();
     old.unsynced.give_up();
     old.context.handles.forget_log(old.id);
     let name = (old.topic.as_str(), old.partition);

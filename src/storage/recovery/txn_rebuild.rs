@@ -95,8 +95,8 @@ impl Rebuild {
     /// Replays batches until the budget is spent or a segment ends.
     fn advance<F: Fs>(&mut self, log: &mut Log<F>, budget: Budget) -> Result<(), Error> {
         let (base, end, replayed) = (self.base, self.end, &mut self.replayed);
-        let (segment, has_open) = (log.floor_base(self.next), !replayed.open().is_empty());
-        let mut reached = log.next_base(segment).unwrap_or(end);
+        let (segment, has_open) = (log.segments.floor(self.next), !replayed.open().is_empty());
+        let mut reached = log.segments.next_base(segment).unwrap_or(end);
         let visit = |log: &Log<F>, found: Replayed<'_>| match found {
             Replayed::Batch(head, batch) => {
                 if head.base_offset < end {
@@ -134,7 +134,9 @@ impl Rebuild {
         let may_have_gaps = log.config.cleanup.compacts() || log.cleaned.is_there();
         let old = log.producers.transactions.indexes.get(&self.base);
         if old.is_some_and(|old| {
-            found < old.written_bytes() && old.replay_from >= log.first_base() && !may_have_gaps
+            found < old.written_bytes()
+                && old.replay_from >= log.segments.first_base()
+                && !may_have_gaps
         }) {
             return Err(log.aborts_error(io::Error::other("an aborted transaction is missing")));
         }

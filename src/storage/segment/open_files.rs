@@ -417,7 +417,7 @@ mod tests {
     }
 
     impl<F: Fs> OpenFiles<F> {
-        pub(in crate::storage::segment) fn alone(fs: F) -> Rc<Self> {
+        pub(in crate::storage) fn alone(fs: F) -> Rc<Self> {
             Rc::new(Self::new(fs, Rc::new(Nobody)))
         }
     }
