@@ -51,7 +51,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("protocol", &["api", "format", "json", "outbox", "record", "text", "timestamp"]),
     ("search", &["api", "format", "json", "record", "schema", "timestamp"]),
     ("dump", &["api", "auth", "format", "fs", "json", "record", "storage"]),
-    ("compat", &["api", "broker", "format", "fs", "storage"]),
+    ("compat", &["api", "broker", "format", "fs", "record", "storage"]),
     ("config", &["api", "broker", "storage"]),
     ("registry", &["api", "auth", "broker", "format", "fs", "json", "record", "schema"]),
     ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "page", "protocol", "record", "registry", "schema", "search", "sys", "tls"]),

@@ -2,4 +2,5 @@
 
 #![forbid(unsafe_code)]
 
+mod log;
 mod v0_1;

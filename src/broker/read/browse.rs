@@ -79,9 +79,9 @@ impl<F: Fs> Store<F> {
             let mut seen = Records::new();
             // No more are below the end.
             let max_records = stretch.max_seen.min(end.abs_diff(from)).max(1);
-            match log.read_part(
+            match log.read_range(
                 isolation,
-                from,
+                from..i64::MAX,
                 ReadLimits::new(max_records, stretch.max_bytes, in_parts),
                 CrcMode::Check,
                 &mut seen,

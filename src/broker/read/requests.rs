@@ -484,7 +484,7 @@ impl<F: Fs> Store<F> {
         let high_watermark = log.read_end(isolation);
         let allowed = limits.within(reader.within_quota(u64::MAX));
         let (next_offset, rest) =
-            match log.read_part(isolation, at.offset, allowed, crc, &mut records) {
+            match log.read_range(isolation, at.offset..i64::MAX, allowed, crc, &mut records) {
                 Ok((outcome, rest)) => (outcome.next_offset, rest),
                 // The earlier parts are returned, and the next READ gets the error.
                 Err(_) if limits.is_continued => (at.offset, None),

@@ -13,7 +13,7 @@ use super::chunk::{Ask, Chunk, Key, Place, Seen, SeenBatch};
 use super::progress::CleanStats;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
-use crate::storage::segment::lookup::View;
+use crate::storage::segment::Segment;
 use crate::storage::segment::output::Output;
 use crate::storage::segment::walk::Walk;
 use crate::storage::segment::window::{MemoryRange, Window};
@@ -116,19 +116,19 @@ impl Chunk {
     /// Takes the intact batches that lie within `bytes`, until they had much to decompress.
     pub(super) fn take_batches<F: Fs>(
         &mut self,
-        view: &View<'_, F>,
+        segment: &Segment<'_, F>,
         at: Place,
         bytes: &MemoryRange,
         ask: &Ask<'_>,
     ) -> io::Result<()> {
-        let mut window = Window::new(&**view.log, view.limit, 0, Vec::new());
+        let mut window = Window::new(&**segment.file, segment.size(), 0, Vec::new());
         window.cached = Some(bytes);
-        let mut walk = Walk::new(view.bounds, at.position, at.expected);
+        let mut walk = Walk::new(segment.bounds, at.position, at.expected);
         let (mut rest, mut unpacked) = (bytes.bytes.as_slice(), 0);
         let most = (rest.len() as u64).saturating_mul(UNPACKED_PER_BYTE);
         while unpacked <= most
             && let Ok((head, entry)) = batch::frame(rest)
-            && walk.next_intact(&mut window, view.index)?.is_ok()
+            && walk.next_intact(&mut window, segment.index)?.is_ok()
             && self.take_batch(&head, entry, ask)
         {
             unpacked += self.unpacked.len() as u64;

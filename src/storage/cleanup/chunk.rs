@@ -17,8 +17,8 @@ use crate::record::Record;
 use super::offset_map::{KeyHash, OffsetMap};
 use crate::storage::Error;
 use crate::storage::log::Log;
+use crate::storage::segment::Segment;
 use crate::storage::segment::index_rows::SCAN_CHUNK_BYTES;
-use crate::storage::segment::lookup::View;
 use crate::storage::segment::walk::{Step, Walk};
 use crate::storage::segment::window::{MemoryRange, Window};
 
@@ -143,25 +143,25 @@ impl Chunk {
     /// Reads at most `budget_bytes` from `at` on and takes the entries that these bytes alone show to be good.
     fn read<F: Fs>(
         &mut self,
-        view: &View<'_, F>,
+        segment: &Segment<'_, F>,
         at: Place,
         budget_bytes: u64,
         ask: &Ask<'_>,
     ) -> io::Result<()> {
-        let len = budget_bytes.min(view.limit.saturating_sub(at.position));
+        let len = budget_bytes.min(segment.size().saturating_sub(at.position));
         let len = usize::try_from(len).map_err(|_| io::ErrorKind::OutOfMemory)?;
         self.bytes.resize(len, 0);
-        let filled = view.log.read_at(&mut self.bytes, at.position)?;
+        let filled = segment.file.read_at(&mut self.bytes, at.position)?;
         self.bytes.truncate(filled);
         let read = MemoryRange {
             position: at.position,
             bytes: std::mem::take(&mut self.bytes),
         };
-        if view.bounds.layout == Layout::V3 {
-            self.take_batches(view, at, &read, ask)?;
+        if segment.bounds.layout == Layout::V3 {
+            self.take_batches(segment, at, &read, ask)?;
         } else {
             let (mut rest, mut expected) = (read.bytes.as_slice(), at.expected);
-            while let Some((head, stored)) = view.bounds.good_in(rest, expected, &ask.checked) {
+            while let Some((head, stored)) = segment.bounds.good_in(rest, expected, &ask.checked) {
                 self.push(head, &stored.record, ask);
                 expected = head.last_offset + 1;
                 rest = rest.get(head.length as usize..).unwrap_or_default();
@@ -174,24 +174,29 @@ impl Chunk {
     /// Takes the one entry at `at`, however long it is, or gives the damage there: position, first offset lost, first offset behind it.
     fn step<F: Fs>(
         &mut self,
-        view: &View<'_, F>,
+        segment: &Segment<'_, F>,
         at: Place,
         ask: &Ask<'_>,
     ) -> io::Result<Option<(u64, i64, i64)>> {
-        let mut window = Window::new(&**view.log, view.limit, SCAN_CHUNK_BYTES, Vec::new());
-        let mut walk = Walk::new(view.bounds, at.position, at.expected);
-        match walk.step(&mut window, view.index)? {
+        let mut window = Window::new(
+            &**segment.file,
+            segment.size(),
+            SCAN_CHUNK_BYTES,
+            Vec::new(),
+        );
+        let mut walk = Walk::new(segment.bounds, at.position, at.expected);
+        match walk.step(&mut window, segment.index)? {
             Step::Entry { position, head } => {
                 let entry = window.entry(position, &head)?;
                 self.bytes.clear();
                 self.bytes.extend_from_slice(entry);
-                if view.bounds.layout == Layout::V3 {
+                if segment.bounds.layout == Layout::V3 {
                     let batch = BatchHead::parse(entry).map_err(|_| io::ErrorKind::InvalidData)?;
                     let is_readable = self.take_batch(&batch, entry, ask);
                     let damage = (position, head.first_offset, head.last_offset + 1);
                     return Ok((!is_readable).then_some(damage));
                 }
-                let decoded = view.bounds.layout.decode(entry);
+                let decoded = segment.bounds.layout.decode(entry);
                 let (head, stored) = decoded.map_err(|_| io::ErrorKind::InvalidData)?;
                 self.push(head, &stored.record, ask);
                 Ok(None)
@@ -216,15 +221,17 @@ impl<F: Fs> Log<F> {
     ) -> Result<(), Error> {
         chunk.seen.clear();
         chunk.batches.clear();
-        let damage = self.with_view(at.base, |view: &View<'_, F>, _| {
-            chunk.read(view, at, budget_bytes, ask)?;
-            let damage =
-                if chunk.seen.is_empty() && chunk.batches.is_empty() && at.position < view.limit {
-                    chunk.step(view, at, ask)?
-                } else {
-                    None
-                };
-            chunk.is_end = at.position + chunk.taken() >= view.limit;
+        let damage = self.with_segment(at.base, |segment| {
+            chunk.read(segment, at, budget_bytes, ask)?;
+            let damage = if chunk.seen.is_empty()
+                && chunk.batches.is_empty()
+                && at.position < segment.size()
+            {
+                chunk.step(segment, at, ask)?
+            } else {
+                None
+            };
+            chunk.is_end = at.position + chunk.taken() >= segment.size();
             Ok(damage)
         })?;
         chunk

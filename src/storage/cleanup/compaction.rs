@@ -350,6 +350,6 @@ impl<F: Fs> Log<F> {
     }
 
     fn layout_of(&mut self, base: i64) -> Result<Layout, Error> {
-        self.with_view(base, |view, _| Ok(view.bounds.layout))
+        self.with_segment(base, |segment| Ok(segment.bounds.layout))
     }
 }

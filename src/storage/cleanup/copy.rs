@@ -495,7 +495,7 @@ impl<F: Fs> Log<F> {
         // `append-times` has a line for each source, and startup counts them all for the merged segment.
         self.segments
             .insert(base, bytes, last_append_ms.unwrap_or(now_ms));
-        self.trust_time_index(&self.sealed_name(base), &files);
+        self.segments.trust_time_index(base, &files);
         self.cleaned
             .note_records(&bases, merge.counted.records_after);
         self.renames.begin_replacement(fs, &self.dir, bases, files);

@@ -82,8 +82,8 @@ impl<F: Fs> Log<F> {
             .config
             .segment_ms
             .min(self.config.max_compaction_lag_ms);
-        let oldest = self.with_view(first, |view, window| window.head(view.bounds.layout, 0));
-        matches!(oldest, Ok(Ok(head)) if now_ms.saturating_sub(head.max_timestamp) < roll_ms)
+        let oldest = self.with_segment(first, |segment| segment.header(0));
+        matches!(oldest, Ok(Some(head)) if now_ms.saturating_sub(head.max_timestamp) < roll_ms)
     }
 
     /// How much waits for compaction; `None` where nothing does, or the topic is not compacted.
@@ -112,9 +112,8 @@ impl<F: Fs> Log<F> {
         let ratio = bytes as f64 / (bytes + clean) as f64;
         let mut is_due = ratio > self.config.min_cleanable_dirty_ratio;
         if !is_due && self.config.max_compaction_lag_ms < i64::MAX {
-            let oldest =
-                self.with_view(first, |view, window| window.head(view.bounds.layout, 0))?;
-            is_due = oldest.is_ok_and(|head| {
+            let oldest = self.with_segment(first, |segment| segment.header(0))?;
+            is_due = oldest.is_some_and(|head| {
                 now_ms.saturating_sub(head.max_timestamp) > self.config.max_compaction_lag_ms
             });
         }

@@ -20,7 +20,6 @@ use crate::storage::log::Log;
 pub use crate::storage::log::renames::Reason;
 use crate::storage::log::segments::Removed;
 use crate::storage::names::segment_file;
-use crate::storage::segment::walk::Walk;
 
 /// Bytes that one slice of [`Log::confirm_largest_timestamp`] checks.
 const SLICE_BYTES: u64 = 1024 * 1024;
@@ -371,18 +370,12 @@ impl<F: Fs> Log<F> {
             return Ok(true);
         }
         let indexed = self.largest_timestamp(base)?;
-        let (to, mut largest) = self.with_view(base, |view, window| {
-            window.read_at_least(READ_BYTES);
-            let (mut walk, mut largest) = (Walk::new(view.bounds, from, base), indexed);
-            while let Some((position, head)) = walk.next_entry(window, view.index)? {
-                if position >= from + SLICE_BYTES {
-                    return Ok((position, largest));
-                }
-                largest = largest.max(Some(head.max_timestamp));
-            }
-            Ok((segment.bytes, largest))
+        let (checked, next) = self.with_segment(base, |segment| {
+            segment.window.read_at_least(READ_BYTES);
+            segment.largest_timestamp_in(from..from + SLICE_BYTES)
         })?;
-        if largest > indexed && self.mend_index(base) {
+        let (to, mut largest) = (next.unwrap_or(segment.bytes), indexed.max(checked));
+        if largest > indexed && self.rebuild_indexes(base) {
             largest = largest.max(self.largest_timestamp(base)?);
         }
         if let Some(known) = self.segments.known_mut(base) {

@@ -10,6 +10,7 @@ mod append;
 mod batches;
 pub(super) mod health;
 pub(super) mod in_use;
+mod indexes;
 pub(super) mod journaled;
 pub(super) mod late;
 pub(super) mod marks;
@@ -25,7 +26,6 @@ pub(super) mod sync;
 pub(super) mod torn_end;
 mod transactions;
 pub(super) mod trust;
-pub(super) mod views;
 
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};

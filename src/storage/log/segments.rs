@@ -14,6 +14,7 @@ use crate::fs::Fs;
 use super::in_use::InUse;
 use crate::storage::data_dir::append_times::AppendTimes;
 use crate::storage::segment::active::Active;
+use crate::storage::segment::sealed::SealedFiles;
 
 /// What a log keeps in memory about a sealed segment. Its files are opened when it is read.
 #[derive(Debug, Clone, Copy)]
@@ -131,6 +132,14 @@ impl<F: Fs> Segments<F> {
         self.sealed.range(range).map(|(base, _)| *base).collect()
     }
 
+    /// The size of a segment's `.log` file, without the write buffer.
+    pub(in crate::storage) fn file_bytes(&self, base: i64) -> u64 {
+        if base == self.active.base {
+            return self.active.written.bytes;
+        }
+        self.sealed.get(&base).map_or(0, |sealed| sealed.bytes)
+    }
+
     pub(in crate::storage) fn sealed_bytes(&self) -> u64 {
         self.sealed_bytes
     }
@@ -159,6 +168,15 @@ impl<F: Fs> Segments<F> {
     /// The time of the last append to each sealed segment.
     pub(in crate::storage) fn append_times(&self) -> &AppendTimes {
         &self.append_times
+    }
+
+    /// Remembers the checksum of a sealed segment's time index that was checked or rebuilt.
+    pub(in crate::storage) fn trust_time_index(&self, base: i64, files: &SealedFiles<F>) {
+        // After a failed rebuild it has no entries, and the file is still wrong.
+        if files.time.len() > 0 {
+            let checksum = (self.file_bytes(base), files.time.checksum());
+            self.append_times.set_index_checksum(base, checksum);
+        }
     }
 
     /// Adds a segment that a roll has sealed, or that compaction has written.

@@ -3,30 +3,134 @@
 use std::ops::Range;
 
 use crate::storage::context::UNKNOWN_MS;
+use crate::storage::segment::offset_lookup::Found;
+use crate::storage::segment::range::CHECK_BYTES_MAX;
 
 const PERIOD_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Trust {
     pub(in crate::storage) recent: Recent,
-    pub(in crate::storage) ahead: Vec<CheckAhead>,
+    pub(in crate::storage) ahead: ChecksAhead,
 }
 
-/// The expected next read of one reader.
+/// What one turn checks. A shorter range is left to its read.
+pub(in crate::storage) const SLICE_BYTES: u64 = 256 << 10;
+
+const VALID_MS: u64 = 5000;
+
+/// The number of readers of one log that do not displace each other.
+const READERS_MAX: usize = 8;
+
+/// The check of one reader's expected next read.
 #[derive(Debug, Clone)]
 pub(in crate::storage) struct CheckAhead {
     pub(in crate::storage) base: i64,
-    /// The intact entries so far.
+    /// The intact batches so far.
     pub(in crate::storage) bytes: Range<u64>,
     pub(in crate::storage) offsets: Range<i64>,
     /// The position at which the check ends.
     pub(in crate::storage) stop: u64,
-    pub(in crate::storage) planned_ms: u64,
+    planned_ms: u64,
 }
 
 impl CheckAhead {
     pub(in crate::storage) fn is_pending(&self) -> bool {
         self.bytes.end < self.stop
+    }
+
+    fn is_current(&self, now_ms: u64) -> bool {
+        now_ms.abs_diff(self.planned_ms) < VALID_MS
+    }
+
+    fn is_usable(&self, now_ms: u64) -> bool {
+        !self.bytes.is_empty() && self.is_current(now_ms)
+    }
+}
+
+/// The checks of one log, oldest first.
+#[derive(Debug, Default)]
+pub(in crate::storage) struct ChecksAhead(pub(in crate::storage) Vec<CheckAhead>);
+
+impl ChecksAhead {
+    /// Expects a read of these bytes, which begin at `offset`.
+    pub(in crate::storage) fn expect(
+        &mut self,
+        base: i64,
+        bytes: Range<u64>,
+        offset: i64,
+        now_ms: u64,
+    ) {
+        if bytes.end >= bytes.start + SLICE_BYTES {
+            self.add(base, bytes, offset, now_ms);
+        }
+    }
+
+    /// Returns the index of the new check.
+    fn add(&mut self, base: i64, bytes: Range<u64>, offset: i64, now_ms: u64) -> usize {
+        if self.0.len() == READERS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push(CheckAhead {
+            base,
+            bytes: bytes.start..bytes.start,
+            offsets: offset..offset,
+            stop: bytes.end.min(bytes.start + CHECK_BYTES_MAX),
+            planned_ms: now_ms,
+        });
+        self.0.len() - 1
+    }
+
+    /// The index of the check from `first` up to the position `stop`, which is added or extended.
+    pub(in crate::storage) fn add_or_extend(
+        &mut self,
+        first: &Found,
+        stop: u64,
+        now_ms: u64,
+    ) -> usize {
+        self.0.retain(|check| check.is_current(now_ms));
+        let Some(index) = self.index_of(first.base, first.position) else {
+            return self.add(
+                first.base,
+                first.position..stop,
+                first.head.first_offset,
+                now_ms,
+            );
+        };
+        if let Some(check) = self.0.get_mut(index) {
+            check.stop = stop;
+        }
+        index
+    }
+
+    fn index_of(&self, base: i64, position: u64) -> Option<usize> {
+        let is_there = |check: &CheckAhead| (check.base, check.bytes.start) == (base, position);
+        self.0.iter().position(is_there)
+    }
+
+    /// Whether the batch that begins at this offset has been checked.
+    #[inline]
+    pub(in crate::storage) fn has_checked(&self, offset: i64, now_ms: u64) -> bool {
+        let is_checked =
+            |check: &CheckAhead| check.offsets.start == offset && check.is_usable(now_ms);
+        self.0.iter().any(is_checked)
+    }
+
+    /// The position and offset up to which the batches from `position` on have been checked.
+    pub(in crate::storage) fn take(
+        &mut self,
+        base: i64,
+        position: u64,
+        now_ms: u64,
+    ) -> Option<(u64, i64)> {
+        let check = self.0.remove(self.index_of(base, position)?);
+        let end = (check.bytes.end, check.offsets.end);
+        check.is_usable(now_ms).then_some(end)
+    }
+
+    /// Call this when a segment is removed or replaced.
+    pub(in crate::storage) fn clear(&mut self) {
+        self.0.clear();
     }
 }
 

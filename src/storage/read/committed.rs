@@ -1,15 +1,14 @@
 //! What reads of committed records need beyond the filter in `records.rs`.
 
 use crate::api::CrcMode;
-use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::EntryHead;
+use crate::format::batch::BatchHead;
 use crate::format::compression::Codec;
-use crate::format::{EntryHead, Layout};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
-use crate::storage::segment::lookup::Located;
 use crate::work::{self, Budget};
 
 /// Bytes that a lookup by time reads at once, after the index led it to an aborted record.
@@ -78,13 +77,10 @@ impl<F: Fs> Log<F> {
 
     /// The first entry at or after an offset, and its header if it is a batch.
     fn batch_at(&mut self, offset: i64) -> Result<Option<(EntryHead, Option<BatchHead>)>, Error> {
-        let Some((base, found)) = self.locate(offset, self.as_stored())? else {
+        let Some(found) = self.find_batch(offset, self.send())? else {
             return Ok(None);
         };
-        let head = self.with_view(base, |view, window| {
-            let head = BatchHead::parse(window.slice(found.position, HEAD_BYTES as u64)?);
-            Ok(head.ok().filter(|_| view.bounds.layout == Layout::V3))
-        })?;
+        let head = self.with_segment(found.base, |segment| segment.batch_header(found.position))?;
         Ok(Some((found.head, head)))
     }
 
@@ -129,24 +125,6 @@ impl<F: Fs> Log<F> {
             }
             end = first;
         }
-    }
-
-    /// Moves the end of a file range (position and offset) back to the batch that begins at `stop`.
-    pub(super) fn cut_range(
-        &mut self,
-        base: i64,
-        (position, offset): (u64, i64),
-        stop: i64,
-    ) -> Result<(u64, i64), Error> {
-        if offset <= stop {
-            return Ok((position, offset));
-        }
-        let cut = match self.locate_in(base, stop, self.as_stored())?.0 {
-            Located::Found(found) => found.position,
-            Located::Damaged { position, .. } => position,
-            Located::PastEnd => position,
-        };
-        Ok((cut.min(position), stop))
     }
 
     /// [`Log::offset_at_time`] among the records of an isolation level.

@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use crate::fs::{Fs, ReadAt};
 use crate::storage::log::Log;
-use crate::storage::log::residency::Residency;
-use crate::storage::segment::lookup::View;
-use crate::storage::segment::window::Window;
+use crate::storage::segment::Segment;
 
 /// One check covers the reads that start within so many bytes.
 const STEP_BYTES: u64 = 32 << 10;
@@ -71,7 +69,9 @@ impl<F: Fs> Log<F> {
 
     #[inline(never)]
     fn prefetch_old(&mut self, offset: i64, read: Prefetch, now: Duration) -> bool {
-        if self.check_range(offset).is_err() || self.residency().contains(offset, now) {
+        if self.check_range(offset).is_err()
+            || self.residency.get_or_insert_default().contains(offset, now)
+        {
             return true;
         }
         let base = self.segments.floor(offset);
@@ -87,19 +87,20 @@ impl<F: Fs> Log<F> {
         });
         match found {
             Some(found) => {
-                self.residency().insert(found.offsets, now);
+                self.residency
+                    .get_or_insert_default()
+                    .insert(found.offsets, now);
                 true
             }
-            None => self.residency().has_waited_too_long(offset, now),
+            None => self
+                .residency
+                .get_or_insert_default()
+                .has_waited_too_long(offset, now),
         }
     }
 
-    fn residency(&mut self) -> &mut Residency {
-        self.residency.get_or_insert_default()
-    }
-
     /// `None` while the bytes are being loaded.
-    fn check_segment(&mut self, base: i64, offset: i64, read: Prefetch) -> Option<Resident> {
+    fn check_segment(&self, base: i64, offset: i64, read: Prefetch) -> Option<Resident> {
         let context = &self.context;
         if base != self.segments.active.base
             && !context
@@ -108,7 +109,7 @@ impl<F: Fs> Log<F> {
         {
             return None;
         }
-        let checked = self.with_view(base, |view, window| check(view, window, offset, read));
+        let checked = self.with_segment(base, |segment| check(segment, offset, read));
         checked.unwrap_or(Some(Resident {
             offsets: offset..offset + 1,
             bytes_left: 0,
@@ -117,31 +118,28 @@ impl<F: Fs> Log<F> {
 }
 
 fn check<F: Fs>(
-    view: &View<'_, F>,
-    window: &Window<'_>,
+    segment: &Segment<'_, F>,
     offset: i64,
     read: Prefetch,
 ) -> io::Result<Option<Resident>> {
-    let (base, upper) = (view.bounds.base, view.bounds.upper);
+    let (base, upper) = (segment.bounds.base, segment.bounds.upper);
     let entry = |number: usize| {
-        let row = view.index.get(number)?;
+        let row = segment.index.get(number)?;
         Some((
-            base.saturating_add(row.relative.into()),
-            u64::from(row.position).min(view.limit),
+            segment.absolute(row.relative),
+            u64::from(row.position).min(segment.size()),
         ))
     };
     let entry_before = |number: usize| number.checked_sub(1).and_then(entry).unwrap_or((base, 0));
-    let entries_until = |position| {
-        view.index
-            .partition_point(|row| u64::from(row.position) <= position)
-            .0
-    };
+    let entries_until = |position| segment.index.search_position(position);
 
-    let (above, _) = view
-        .index
-        .partition_point(|row| i64::from(row.relative) <= offset - base);
+    let (above, _) = segment.index.search_offset(segment.relative(offset));
     let (mut first, mut start) = entry_before(above);
-    if window.cached.is_some_and(|tail| tail.position <= start) {
+    if segment
+        .window
+        .cached
+        .is_some_and(|tail| tail.position <= start)
+    {
         return Ok(Some(Resident {
             offsets: first..i64::MAX,
             bytes_left: 0,
@@ -151,7 +149,7 @@ fn check<F: Fs>(
     let after = entries_until(start + STEP_BYTES).max(above + 1);
     let (next, end) = match entry(after) {
         Some((_, end)) => (entry_before(after).0.saturating_add(1), end),
-        None => (upper, view.limit),
+        None => (upper, segment.size()),
     };
     // The index may be missing or wrong.
     let end = end.clamp(start, start + READ_BYTES_MAX);
@@ -159,10 +157,10 @@ fn check<F: Fs>(
         (first, start) = entry_before(entries_until(start - start % STREAM_BYTES));
         start = start.clamp(end.saturating_sub(2 * READ_BYTES_MAX), end);
     }
-    let bytes = read.estimate(view.limit.div_ceil(upper.abs_diff(base).max(1)));
-    let lead = bytes.min(view.limit - end);
-    view.log.expect_reads(start..end, lead);
-    let is_resident = view.log.is_resident(start, end - start)?;
+    let bytes = read.estimate(segment.size().div_ceil(upper.abs_diff(base).max(1)));
+    let lead = bytes.min(segment.size() - end);
+    segment.file.expect_reads(start..end, lead);
+    let is_resident = segment.file.is_resident(start, end - start)?;
     Ok(is_resident.then_some(Resident {
         offsets: first..next,
         bytes_left: bytes - lead,

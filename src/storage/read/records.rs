@@ -1,23 +1,22 @@
-//! What readers ask of a log: records, stored bytes, the way of a lookup, what segments there are.
+//! Reads that decode records, for the text verbs, the web page and the broker's own topics.
 
 #![forbid(unsafe_code)]
 
 use std::io;
 use std::ops::Range;
 
-use crate::api::{CrcMode, Explanation, RecordState, SegmentInfo};
+use super::limits::{Give, ReadLimits};
+use super::lookup::reported_at;
+use crate::api::CrcMode;
 use crate::format::batch::BatchHead;
-use crate::format::{Content, DecodeError, Layout, Reason, StoredRecords};
+use crate::format::{Content, DecodeError, Reason};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
-
-use super::limits::{Give, ReadLimits};
-use super::locate::asked_at;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
-use crate::storage::segment::lookup::{Found, Located, Look, Place, View};
-use crate::storage::segment::window::Window;
+use crate::storage::segment::Segment;
+use crate::storage::segment::offset_lookup::{Found, Purpose};
 
 /// What [`Log::read`] gave beside the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,22 +38,6 @@ enum Ended {
 }
 
 impl<F: Fs> Log<F> {
-    pub(crate) fn check_range(&self, offset: i64) -> Result<(), Error> {
-        self.check_online()?;
-        if offset < self.earliest || offset > self.high_watermark() {
-            return Err(self.out_of_range(offset));
-        }
-        Ok(())
-    }
-
-    pub(in crate::storage) fn out_of_range(&self, offset: i64) -> Error {
-        Error::OutOfRange {
-            offset,
-            earliest: self.earliest,
-            latest: self.high_watermark(),
-        }
-    }
-
     /// Appends committed records from `offset` on to `out`: at most `max_records`, and none more once `max_bytes` as they are stored were read; at least one where
     /// one is there. `offset == high_watermark` gives none. Within a large aborted transaction it may only advance the next offset.
     ///
@@ -82,7 +65,9 @@ impl<F: Fs> Log<F> {
         out: &mut Records,
     ) -> Result<ReadOutcome, Error> {
         let limits = ReadLimits::new(max_records, max_bytes, false);
-        Ok(self.read_part(isolation, offset, limits, crc, out)?.0)
+        Ok(self
+            .read_range(isolation, offset..i64::MAX, limits, crc, out)?
+            .0)
     }
 
     /// Reads records that are to be converted to another layout, and returns the next offset.
@@ -97,19 +82,8 @@ impl<F: Fs> Log<F> {
         Ok((records, read.next_offset))
     }
 
-    /// As [`Log::read_isolated`]. If the read pauses, also returns the limits with which it continues.
-    pub(crate) fn read_part(
-        &mut self,
-        isolation: Isolation,
-        offset: i64,
-        limits: ReadLimits,
-        crc: CrcMode,
-        out: &mut Records,
-    ) -> Result<(ReadOutcome, Option<ReadLimits>), Error> {
-        self.read_range(isolation, offset..i64::MAX, limits, crc, out)
-    }
-
-    /// As [`Log::read_part`], but it reads no entry that begins after the offsets.
+    /// As [`Log::read_isolated`], but it reads no batch that begins after the offsets. If the read
+    /// pauses, it also returns the limits with which it continues.
     pub(crate) fn read_range(
         &mut self,
         isolation: Isolation,
@@ -125,7 +99,7 @@ impl<F: Fs> Log<F> {
         let mut filter = AbortFilter::default();
         while give.next_offset < latest {
             let from = give.next_offset;
-            let (base, found) = match self.locate(from, Look::Inside(crc)) {
+            let found = match self.find_batch(from, Purpose::Decode(crc)) {
                 Ok(Some(found)) => found,
                 Ok(None) => {
                     give.next_offset = latest;
@@ -133,7 +107,7 @@ impl<F: Fs> Log<F> {
                 }
                 // What was found is given; the next read begins with the error.
                 Err(_) if give.has_some() => break,
-                Err(error) => return Err(asked_at(offset, error)),
+                Err(error) => return Err(reported_at(offset, error)),
             };
             // Without the pause, the read would have entered this batch and counted its records one by one.
             let is_resumed = limits.is_continued
@@ -142,11 +116,11 @@ impl<F: Fs> Log<F> {
             if give.has_some() && !is_resumed && u64::from(found.head.length) > give.bytes_left {
                 break;
             }
-            let ended = self.with_log_view(base, |log, view, window| {
+            let ended = self.with_segment(found.base, |segment| {
                 let is_hidden = |head: &BatchHead| {
-                    Ok(isolation == Isolation::Committed && filter.is_aborted(log, head)?)
+                    Ok(isolation == Isolation::Committed && filter.is_aborted(self, head)?)
                 };
-                read_from(view, window, &found, is_hidden, &mut give)
+                read_from(segment, &found, is_hidden, &mut give)
             });
             give.pause_if_spent();
             match ended {
@@ -158,7 +132,7 @@ impl<F: Fs> Log<F> {
                 Ok(Ended::AtLimit) if !give.is_full() => {}
                 Ok(Ended::Here | Ended::AtLimit) => break,
                 Ok(Ended::Unreadable { position, next }) => {
-                    return Err(self.damage(base, position, offset, next));
+                    return Err(self.damage(found.base, position, offset, next));
                 }
             }
         }
@@ -182,182 +156,19 @@ impl<F: Fs> Log<F> {
         self.marks.show_below(seen);
         read
     }
-
-    /// The whole way of a lookup.
-    ///
-    /// # Errors
-    /// `OutOfRange` (also at the high watermark itself); `Io`.
-    pub fn explain(&mut self, offset: i64) -> Result<Explanation, Error> {
-        self.check_range(offset)?;
-        if offset == self.high_watermark() {
-            return Err(self.out_of_range(offset));
-        }
-        // `from` is above the offset asked for, once a batch was passed that has no record from there on.
-        let (mut base, mut from) = (self.segments.floor(offset), offset);
-        loop {
-            let (located, trail) =
-                self.locate_in(base, from.max(base), Look::Inside(CrcMode::Check))?;
-            let mut explanation = Explanation {
-                segment: base,
-                segments: self.segment_count() as u64,
-                bases: (self.segments.first_base(), self.segments.active.base),
-                index: trail.step,
-                scanned_bytes: trail.scanned_bytes,
-                passed_over: trail.passed_over,
-                offset,
-                position: 0,
-                bytes: 0,
-                timestamp: 0,
-                in_batch: None,
-                state: RecordState::Damaged,
-                took: std::time::Duration::ZERO,
-            };
-            match located {
-                Located::Found(found) => {
-                    if !self.explain_found(&found, from, &mut explanation)? {
-                        from = found.head.last_offset + 1;
-                        continue;
-                    }
-                }
-                Located::Damaged {
-                    position,
-                    offset,
-                    next,
-                } => {
-                    self.damage(base, position, offset, next);
-                    explanation.position = position;
-                    self.explain_damage(offset..next, &mut explanation)?;
-                }
-                Located::PastEnd => match self.pass_segment(base, from.max(base)) {
-                    Err(Error::Corrupt(damage)) => explanation.position = damage.position,
-                    next => {
-                        base = next?.ok_or_else(|| self.out_of_range(offset))?;
-                        continue;
-                    }
-                },
-            }
-            return Ok(explanation);
-        }
-    }
-
-    /// Returns whether the entry has anything at or above an offset.
-    fn explain_found(
-        &mut self,
-        found: &Found,
-        from: i64,
-        way: &mut Explanation,
-    ) -> Result<bool, Error> {
-        let (layout, record) = self.with_view(way.segment, |view, window| {
-            Ok((view.bounds.layout, view.record_in(window, found, from)?))
-        })?;
-        let state = match layout {
-            Layout::V1 => RecordState::NoCrc,
-            Layout::V2 | Layout::V3 => RecordState::Good,
-        };
-        match record {
-            Ok(Some(record)) => way.fill(found, &record, state),
-            Ok(None) => return Ok(false),
-            // The records of a batch whose checksum is right.
-            Err(_) => way.position = found.position,
-        }
-        Ok(true)
-    }
-
-    /// Adds the fields of the damaged record at `way.position`, if they hold together.
-    fn explain_damage(&mut self, lost: Range<i64>, way: &mut Explanation) -> Result<(), Error> {
-        self.with_view(way.segment, |view, window| {
-            let stretch = way.position..view.limit;
-            if let Some(found) = view.lenient(window, stretch, view.bounds.base, lost.start)?
-                && !found.crc_ok
-                && let Ok(Some(record)) = view.record_in(window, &found, lost.start)?
-                && record.offset < lost.end
-            {
-                way.fill(&found, &record, RecordState::BadCrc);
-            }
-            Ok(())
-        })
-    }
-
-    /// What SEGMENTS shows. A sealed segment is looked into once, then remembered.
-    ///
-    /// # Errors
-    /// `Io`.
-    pub fn segments(&mut self) -> Result<Vec<SegmentInfo>, Error> {
-        let bases: Vec<i64> = self.segments.bases_from(i64::MIN).collect();
-        bases.iter().map(|&base| self.segment_info(base)).collect()
-    }
-
-    pub(super) fn segment_info(&mut self, base: i64) -> Result<SegmentInfo, Error> {
-        // After a failed roll, an empty active segment may have no file.
-        if base == self.segments.active.base && base >= self.marks.next() {
-            return Ok(SegmentInfo {
-                base_offset: base,
-                bytes: 0,
-                records: 0,
-                index_entries: 0,
-                first_timestamp: None,
-                last_timestamp: None,
-            });
-        }
-        let known = self
-            .segments
-            .sealed()
-            .get(&base)
-            .map(|segment| segment.known);
-        let info = match known.and_then(|known| known.info) {
-            Some(info) => info,
-            None => self.with_view(base, segment_info)?,
-        };
-        // Of the one that readers see a part of, the rest is to come.
-        if base != self.marks.published().base
-            && let Some(known) = self.segments.known_mut(base)
-        {
-            known.info = Some(info);
-        }
-        let counted = self.cleaned.records().get(&base);
-        Ok(SegmentInfo {
-            records: counted.copied().unwrap_or(info.records),
-            ..info
-        })
-    }
-
-    /// How many records readers can reach; where compaction removed some, as its last round counted them.
-    pub fn record_count(&self) -> u64 {
-        let offsets = self.marks.published().offset.abs_diff(self.earliest);
-        let removed = self.cleaned.records().iter().filter_map(|(&base, &count)| {
-            self.segments.sealed().get(&base)?;
-            let next = self
-                .segments
-                .next_base(base)
-                .filter(|next| *next > self.earliest)?;
-            let span = next.abs_diff(base.max(self.earliest));
-            Some(span.saturating_sub(count))
-        });
-        offsets.saturating_sub(removed.sum())
-    }
 }
 
-impl Explanation {
-    fn fill(&mut self, found: &Found, record: &Place, state: RecordState) {
-        self.offset = record.offset;
-        self.position = found.position;
-        self.bytes = u64::from(found.head.length);
-        self.timestamp = record.timestamp;
-        self.in_batch = record.in_batch;
-        self.state = state;
-    }
-}
-
-/// Gives records of one segment, from an entry that was found on.
+/// Decodes the records of one segment into `give`, from the batch that a lookup has found.
 fn read_from<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
+    segment: &mut Segment<'_, F>,
     found: &Found,
     mut is_hidden: impl FnMut(&BatchHead) -> io::Result<bool>,
     give: &mut Give<'_>,
 ) -> io::Result<Ended> {
+    let (bounds, index, decoder) = (segment.bounds, segment.index, segment.decoder);
+    let (size, window) = (segment.size(), &mut segment.window);
     let bytes = window.entry(found.position, &found.head)?;
-    let Ok((mut head, mut content)) = view.bounds.layout.content_lenient(bytes) else {
+    let Ok((mut head, mut content)) = bounds.layout.content_lenient(bytes) else {
         return Ok(Ended::Here);
     };
     let mut position = found.position;
@@ -374,28 +185,29 @@ fn read_from<F: Fs>(
             Content::Record(record) => {
                 give.push(&record, u64::from(head.length), head.last_offset + 1);
             }
-            Content::Batch { .. } => match view.with_records(content, |all| give.push_all(all)) {
-                Ok(true) => give.next_offset = head.last_offset + 1,
-                Ok(false) => return Ok(Ended::Here),
-                Err(_) if give.crc == CrcMode::Skip => give.next_offset = head.last_offset + 1,
-                Err(DecodeError::Corrupt(reason @ Reason::TooLarge(_))) => {
-                    return Ok(Ended::TooLarge(reason));
+            Content::Batch { .. } => {
+                match decoder.with_records(content, |all| give.push_all(all)) {
+                    Ok(true) => give.next_offset = head.last_offset + 1,
+                    Ok(false) => return Ok(Ended::Here),
+                    Err(_) if give.crc == CrcMode::Skip => give.next_offset = head.last_offset + 1,
+                    Err(DecodeError::Corrupt(reason @ Reason::TooLarge(_))) => {
+                        return Ok(Ended::TooLarge(reason));
+                    }
+                    Err(_) => {
+                        let next = head.last_offset + 1;
+                        return Ok(Ended::Unreadable { position, next });
+                    }
                 }
-                Err(_) => {
-                    let next = head.last_offset + 1;
-                    return Ok(Ended::Unreadable { position, next });
-                }
-            },
+            }
         }
         position += u64::from(head.length);
-        if position >= view.limit {
+        if position >= size {
             return Ok(Ended::AtLimit);
         }
         if give.is_full() {
             return Ok(Ended::Here);
         }
-        let (rows, expected) = (view.index, head.last_offset + 1);
-        let next = (view.bounds).good_entry_by(window, rows, position, expected)?;
+        let next = bounds.good_entry_by(window, index, position, head.last_offset + 1)?;
         (head, content) = match next {
             Ok((next, Content::Record(_))) if u64::from(next.length) > give.bytes_left => {
                 return Ok(Ended::Here);
@@ -406,52 +218,4 @@ fn read_from<F: Fs>(
             Err(_) => return Ok(Ended::AtLimit),
         };
     }
-}
-
-fn segment_info<F: Fs>(view: &View<'_, F>, window: &mut Window<'_>) -> io::Result<SegmentInfo> {
-    let base = view.bounds.base;
-    let end = view.end_offset(window)?;
-    let first_timestamp = timestamp_at(view, window, base, false)?;
-    let last_timestamp = if end > base {
-        timestamp_at(view, window, end - 1, true)?
-    } else {
-        None
-    };
-    Ok(SegmentInfo {
-        base_offset: base,
-        bytes: view.limit,
-        records: u64::try_from(end - base).unwrap_or(0),
-        index_entries: view.index.len() as u64,
-        first_timestamp,
-        last_timestamp,
-    })
-}
-
-/// The timestamp of the first or last record of the entry at an offset; of an entry whose records are gone, the largest they had.
-fn timestamp_at<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
-    offset: i64,
-    is_last: bool,
-) -> io::Result<Option<i64>> {
-    let (Located::Found(found), _) = view.locate(window, offset, Look::Inside(CrcMode::Check))?
-    else {
-        return Ok(None);
-    };
-    let bytes = window.entry(found.position, &found.head)?;
-    let mut timestamp = None;
-    if let Ok((_, content)) = view.bounds.layout.content(bytes) {
-        let look = |records: StoredRecords<'_>| {
-            let mut timestamps = records.map(|stored| stored.record.timestamp);
-            timestamp = if is_last {
-                timestamps.last()
-            } else {
-                timestamps.next()
-            };
-            true
-        };
-        // One that cannot be read has only its head.
-        let _ = view.with_records(content, look);
-    }
-    Ok(timestamp.or(Some(found.head.max_timestamp)))
 }

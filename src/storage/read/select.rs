@@ -4,20 +4,20 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::batches::BatchLimits;
-use super::check::{CHECK_BYTES_MAX, cached_end, next_intact};
+use super::batches::to_batches;
 use super::limits::CONVERTED_BYTES_MAX;
+use super::range::BatchLimits;
 use crate::api::Piece;
 use crate::format::Layout;
-use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
-use crate::storage::segment::lookup::{Found, View};
+use crate::storage::segment::Segment;
+use crate::storage::segment::offset_lookup::Found;
+use crate::storage::segment::range::CHECK_BYTES_MAX;
 use crate::storage::segment::walk::Walk;
-use crate::storage::segment::window::Window;
 use crate::work;
 
 /// The batch headers that one call looks at.
@@ -87,30 +87,27 @@ impl<F: Fs> Log<F> {
     ) -> Result<Selection, Error> {
         let Range { start, end } = wanted.offsets;
         self.check_range(start)?;
-        let located = self.locate(start, self.as_stored())?;
-        let Some((base, found)) = located.filter(|(_, found)| found.head.first_offset < end) else {
+        let found = self.find_batch(start, self.send())?;
+        let Some(first) = found.filter(|first| first.head.first_offset < end) else {
             return Ok(Selection::skipping(end));
         };
-        let stored = self.with_log_view(base, |log, view, window| {
-            if view.bounds.layout != Layout::V3 {
-                return Ok(None);
-            }
-            let stored = log.select_stored(view, window, &found, wanted, limits)?;
-            Ok(Some((Rc::clone(view.log), stored)))
-        })?;
-        let Some((file, mut stored)) = stored else {
+        if first.layout != Layout::V3 {
             return self.select_converted(wanted, limits);
-        };
+        }
+        let (file, mut stored) = self.with_segment(first.base, |segment| {
+            let stored = self.select_stored(segment, &first, wanted, limits)?;
+            Ok((Rc::clone(segment.file), stored))
+        })?;
         if stored.bytes.is_empty() {
             return Ok(stored.selection);
         }
         let range = if stored.has_wrong_epoch {
-            self.restamped(base, stored.bytes.start)?
-        } else if found.head.first_offset < self.trusted_from() {
+            self.with_corrected_epoch(first.base, stored.bytes.start)?
+        } else if self.needs_check(first.head.first_offset) {
             // Bytes that were checked in the tail cache must be sent from there.
-            self.range_for_reader((base, file), stored.bytes, u64::MAX)
+            self.lend_range(first.base, file, stored.bytes, u64::MAX)
         } else {
-            self.range_for_reader((base, file), stored.bytes, limits.made_bytes)
+            self.lend_range(first.base, file, stored.bytes, limits.made_bytes)
         };
         stored.selection.batches = Some((Piece::File(range), stored.batches_end));
         Ok(stored.selection)
@@ -119,8 +116,7 @@ impl<F: Fs> Log<F> {
     /// Old batches are checked even if they are skipped, because their headers decide that.
     fn select_stored(
         &self,
-        view: &View<'_, F>,
-        window: &mut Window<'_>,
+        segment: &mut Segment<'_, F>,
         first: &Found,
         wanted: &Wanted,
         limits: BatchLimits,
@@ -129,15 +125,15 @@ impl<F: Fs> Log<F> {
         let mut selection = Selection::skipping(start);
         let (mut bytes, mut batches_end) = (first.position..first.position, start);
         let (mut filter, mut has_wrong_epoch) = (AbortFilter::default(), false);
-        let mut walk = Walk::new(view.bounds, first.position, first.head.first_offset);
-        let is_old = first.head.first_offset < self.trusted_from();
+        let mut walk = Walk::new(segment.bounds, first.position, first.head.first_offset);
+        let is_old = self.needs_check(first.head.first_offset);
         if is_old {
-            window.use_cache_from(first.position);
+            segment.window.use_cache_from(first.position);
         }
         for number in 0..BATCHES_MAX {
             work::charge(work::ITEM);
             let position = walk.position();
-            let head = BatchHead::parse(window.slice(position, HEAD_BYTES as u64)?).ok();
+            let head = segment.batch_header(position)?;
             let Some(head) = head.filter(|head| head.base_offset < end) else {
                 break;
             };
@@ -147,10 +143,10 @@ impl<F: Fs> Log<F> {
             let is_passed = if is_old && number > 0 {
                 !is_wrong
                     && batch_end - first.position <= CHECK_BYTES_MAX
-                    && cached_end(view, position..batch_end) == batch_end
-                    && next_intact(view, window, &mut walk).is_some()
+                    && segment.cached_end(position..batch_end) == batch_end
+                    && segment.check_next(&mut walk).is_some()
             } else {
-                walk.next_head(window)?.is_some()
+                walk.next_head(&mut segment.window)?.is_some()
             };
             if !is_passed {
                 break;
@@ -193,7 +189,7 @@ impl<F: Fs> Log<F> {
         let max_bytes = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
         let (records, _) =
             self.read_for_conversion(wanted.isolation, start, (wanted.enough, max_bytes))?;
-        let (bytes, batches_end) = self.convert(&records, max_bytes);
+        let (bytes, batches_end) = to_batches(&records, max_bytes, &self.config, &self.epochs);
         let mut selection = Selection::skipping(start);
         if limits.has_to || bytes.len() as u64 <= max_bytes {
             for stored in records

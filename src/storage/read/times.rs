@@ -2,15 +2,17 @@
 
 #![forbid(unsafe_code)]
 
+use std::io;
+
 use crate::api::CrcMode;
 use crate::fs::Fs;
 
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::segments::Sealed;
-use crate::storage::segment::lookup::Look;
+use crate::storage::segment::Segment;
+use crate::storage::segment::offset_lookup::Purpose;
 use crate::storage::segment::time_index::TimeRow;
-use crate::storage::segment::time_lookup::{Answer, find_time, intact_end_before};
 use crate::work::Budget;
 
 impl<F: Fs> Log<F> {
@@ -35,8 +37,7 @@ impl<F: Fs> Log<F> {
         let mut first = offset;
         while first > self.earliest.max(self.segments.first_base()) {
             let base = self.segments.floor(first - 1);
-            let end =
-                self.with_view(base, |view, window| intact_end_before(view, window, offset))?;
+            let end = self.with_segment(base, |segment| segment.intact_end_before(offset))?;
             first = end.unwrap_or(base).max(self.earliest);
             if end.is_some() {
                 break;
@@ -45,7 +46,7 @@ impl<F: Fs> Log<F> {
         if first >= offset {
             return Ok(None);
         }
-        match self.locate(first, Look::Inside(CrcMode::Check)) {
+        match self.find_batch(first, Purpose::Decode(CrcMode::Check)) {
             Err(Error::Corrupt(_)) => Ok(Some(first)),
             located => located.map(|_| None),
         }
@@ -62,21 +63,26 @@ impl<F: Fs> Log<F> {
             if base >= self.marks.published().offset {
                 return Ok(None);
             }
-            if self.is_earlier(base, timestamp)?
+            let is_active = base == self.segments.active.base;
+            // A sealed segment that readers see whole is skipped if all its records are earlier.
+            if !is_active
+                && base != self.marks.published().base
+                && self
+                    .largest_timestamp(base)?
+                    .is_some_and(|it| it < timestamp)
                 && let Some(next) = self.segments.next_base(base)
             {
                 base = next;
                 continue;
             }
-            let is_active = base == self.segments.active.base;
-            let Answer { found, is_odd } = self.with_view(base, |view, window| {
-                find_time(view, window, timestamp, log_start, is_active)
+            let lookup = self.with_segment(base, |segment| {
+                segment.find_time(timestamp, log_start, is_active)
             })?;
-            if is_odd {
-                self.mend_index(base);
+            if lookup.is_index_wrong {
+                self.rebuild_indexes(base);
             }
-            if found.is_some() || base == self.marks.published().base {
-                return Ok(found);
+            if lookup.found.is_some() || base == self.marks.published().base {
+                return Ok(lookup.found);
             }
             let Some(next) = self.segments.next_base(base) else {
                 return Ok(None);
@@ -117,13 +123,20 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Whether all records of a sealed segment are before a time.
-    fn is_earlier(&mut self, base: i64, timestamp: i64) -> Result<bool, Error> {
-        if base == self.segments.active.base || base == self.marks.published().base {
-            return Ok(false);
+    /// The largest timestamp of a sealed segment, which is read once and then remembered. `None` if
+    /// it has no record.
+    pub(in crate::storage) fn largest_timestamp(
+        &mut self,
+        base: i64,
+    ) -> Result<Option<i64>, Error> {
+        if let Some(largest) = self.segments.known(base).largest_timestamp {
+            return Ok(Some(largest));
         }
-        let largest = self.largest_timestamp(base)?;
-        Ok(largest.is_some_and(|largest| largest < timestamp))
+        let largest = self.with_segment(base, read_largest_timestamp)?;
+        if let Some(known) = self.segments.known_mut(base) {
+            known.largest_timestamp = largest;
+        }
+        Ok(largest)
     }
 
     /// The largest timestamp of all records; `None` where there are none.
@@ -143,4 +156,12 @@ impl<F: Fs> Log<F> {
         }
         Ok(largest)
     }
+}
+
+fn read_largest_timestamp<F: Fs>(sealed: &mut Segment<'_, F>) -> io::Result<Option<i64>> {
+    if let Some(entry) = sealed.time_index.last() {
+        return Ok(Some(entry.timestamp));
+    }
+    // A full or read-only disk has prevented the rebuild of the index.
+    Ok(sealed.largest_timestamp_in(0..u64::MAX)?.0)
 }

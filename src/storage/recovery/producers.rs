@@ -156,7 +156,7 @@ impl<F: Fs> Opening<'_, F> {
             let appended_ms = active.or(sealed).or(Some(now_ms));
             let has_open = !producers.transactions.open().is_empty();
             let mut damaged = Vec::new();
-            let replayed_bytes = replay_segment(log, base, from_offset, has_open, |log, found| {
+            let replayed_bytes = replay_segment(log, base, from_offset, has_open, |found| {
                 let transactions = &mut producers.transactions;
                 match found {
                     Replayed::Batch(head, batch) => {

@@ -11,7 +11,7 @@ use crate::record::TxnOutcome;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
-use crate::storage::segment::walk::{Step, Stretch, Walk};
+use crate::storage::segment::walk::{Step, Stretch};
 
 /// What a replay finds in a segment.
 pub(super) enum Replayed<'a> {
@@ -25,36 +25,38 @@ pub(super) enum Replayed<'a> {
 /// A segment of another record format is read only if damage hides its format, or if
 /// transactions are open.
 pub(super) fn replay_segment<F: Fs>(
-    log: &mut Log<F>,
+    log: &Log<F>,
     base: i64,
     from: i64,
     has_open_transactions: bool,
-    mut visit: impl FnMut(&Log<F>, Replayed<'_>) -> io::Result<ControlFlow<()>>,
+    mut visit: impl FnMut(Replayed<'_>) -> io::Result<ControlFlow<()>>,
 ) -> Result<u64, Error> {
-    log.with_log_view(base, |log, view, window| {
-        let bounds = view.bounds;
+    log.with_segment(base, |segment| {
+        let bounds = segment.bounds;
         if bounds.layout != Layout::V3
             && !has_open_transactions
-            && bounds.good_head(window, 0, bounds.base)?.is_ok()
+            && bounds
+                .good_head(&mut segment.window, 0, bounds.base)?
+                .is_ok()
         {
             return Ok(0);
         }
-        let (mut walk, mut bytes) = (Walk::before(bounds, window, view.index, from)?, 0);
+        let (mut walk, mut bytes) = (segment.walk_before(from)?, 0);
         loop {
-            let flow = match walk.step(window, view.index)? {
+            let flow = match segment.step(&mut walk)? {
                 Step::Entry { position, head }
                     if bounds.layout == Layout::V3 && head.first_offset >= from =>
                 {
-                    let batch = window.entry(position, &head)?;
+                    let batch = segment.window.entry(position, &head)?;
                     let Ok(head) = BatchHead::parse(batch) else {
                         continue;
                     };
                     bytes += u64::from(head.length);
-                    visit(log, Replayed::Batch(&head, batch))?
+                    visit(Replayed::Batch(&head, batch))?
                 }
                 // A batch that a power cut damaged is not stored: its producer may resend it.
                 Step::Damage(bad) if bad.next_offset > bad.offset.max(from) => {
-                    visit(log, Replayed::Lost(bad))?
+                    visit(Replayed::Lost(bad))?
                 }
                 Step::Entry { .. } | Step::Damage(_) => continue,
                 Step::End => break,
@@ -65,13 +67,13 @@ pub(super) fn replay_segment<F: Fs>(
         }
         if walk.expected().max(from) < bounds.upper && log.may_lack_records(bounds.base) {
             let missing = Stretch {
-                position: view.limit,
+                position: segment.size(),
                 offset: walk.expected(),
                 next_offset: bounds.upper,
-                next_position: view.limit,
+                next_position: segment.size(),
                 error: DecodeError::Incomplete(HEAD_BYTES as u64),
             };
-            return visit(log, Replayed::Lost(missing)).map(|_| bytes);
+            return visit(Replayed::Lost(missing)).map(|_| bytes);
         }
         Ok(bytes)
     })

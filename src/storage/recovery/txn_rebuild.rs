@@ -93,11 +93,11 @@ impl<F: Fs> Log<F> {
 
 impl Rebuild {
     /// Replays batches until the budget is spent or a segment ends.
-    fn advance<F: Fs>(&mut self, log: &mut Log<F>, budget: Budget) -> Result<(), Error> {
+    fn advance<F: Fs>(&mut self, log: &Log<F>, budget: Budget) -> Result<(), Error> {
         let (base, end, replayed) = (self.base, self.end, &mut self.replayed);
         let (segment, has_open) = (log.segments.floor(self.next), !replayed.open().is_empty());
         let mut reached = log.segments.next_base(segment).unwrap_or(end);
-        let visit = |log: &Log<F>, found: Replayed<'_>| match found {
+        let visit = |found: Replayed<'_>| match found {
             Replayed::Batch(head, batch) => {
                 if head.base_offset < end {
                     replayed.replay(log, base, head, batch);

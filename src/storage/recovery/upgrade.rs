@@ -14,10 +14,10 @@ use crate::storage::data_dir::{
     Cleaned, FORMAT, LEADER_EPOCHS, Loaded, PROPERTIES, TIMESTAMPS_CHECKED, partition_dir_name,
     read_text,
 };
-use crate::storage::log::views::LOOKUP_CHUNK_BYTES;
 use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
 use crate::storage::segment::index_rows::{cut_index, sealed_indexes};
+use crate::storage::segment::range::LOOKUP_CHUNK_BYTES;
 use crate::storage::segment::window::Window;
 use crate::storage::{Error, LogConfig, LogContext, TimeRow};
 

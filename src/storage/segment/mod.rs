@@ -1,14 +1,32 @@
-//! One segment's files, and the lookup inside them.
+//! One segment: a `.log` file of batches, and the two sparse indexes over it.
+//!
+//! A *batch* is the unit that is stored; in record formats 1 and 2, it is a single record. Released
+//! names also call a batch an *entry*, its header a *head*, its record format a *layout*, and an
+//! index entry a *row*.
+//!
+//! Read the files in this order:
+//!
+//! | Subject | Files |
+//! |---|---|
+//! | what readers see | `reader.rs` (`Segment`), `offset_lookup.rs`, `range.rs`, `time_lookup.rs` |
+//! | appends | `active.rs` |
+//! | the indexes | `index_builder.rs`, `sparse_index.rs`, `offset_index.rs`, `time_index.rs` |
+//! | scanning, also past damage | `walk/`, `window.rs` |
+//! | which files are open | `sealed.rs`, `open_files.rs` |
+//! | what compaction and repair write | `output.rs` |
+//! | what only recovery needs | `log_end.rs`, `salvage.rs` |
 
 #![forbid(unsafe_code)]
 
 pub(super) mod active;
 pub(super) mod index_rows;
 pub(crate) mod log_end;
-pub(super) mod lookup;
 pub(super) mod offset_index;
+pub(super) mod offset_lookup;
 pub(super) mod open_files;
 pub(super) mod output;
+pub(super) mod range;
+pub(super) mod reader;
 pub(crate) mod salvage;
 pub(super) mod sealed;
 pub(super) mod sparse_index;
@@ -18,6 +36,8 @@ pub mod walk;
 pub mod window;
 
 use std::path::Path;
+
+pub(super) use reader::Segment;
 
 /// The name and extent of a sealed segment, for [`SealedFiles::open`](sealed::SealedFiles::open).
 #[derive(Debug, Clone, Copy)]

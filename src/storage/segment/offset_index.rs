@@ -53,6 +53,17 @@ impl Row for OffsetRow {
 pub(in crate::storage) type OffsetIndex<F> = SparseIndex<F, OffsetRow>;
 
 impl<F: Fs> OffsetIndex<F> {
+    /// The number of entries at or below a relative offset, and how many the binary search has read.
+    pub(in crate::storage) fn search_offset(&self, relative: u32) -> (usize, u32) {
+        self.partition_point(|entry| entry.relative <= relative)
+    }
+
+    /// The number of entries at or before a position.
+    pub(in crate::storage) fn search_position(&self, position: u64) -> usize {
+        let (count, _) = self.partition_point(|entry| u64::from(entry.position) <= position);
+        count
+    }
+
     /// Whether an entry that starts at `position` gets a row: the first does, and then one that starts `interval` bytes or more past
     /// the last row.
     pub(in crate::storage) fn wants(&self, position: u64, interval: u32) -> bool {

@@ -1,144 +1,175 @@
-//! The lookup of a time inside one segment.
+//! From a timestamp to an offset in one segment: Kafka's `LogSegment.findOffsetByTimestamp`.
+//!
+//! A time index entry names the record with the largest timestamp so far, and is written together
+//! with an offset index entry. So the first record at or after a time lies shortly before the record
+//! of the first time entry that is late enough, after the preceding offset entry.
 
 #![forbid(unsafe_code)]
 
 use std::io;
+use std::ops::Range;
 
+use super::Segment;
+use super::time_index::TimeRow;
+use super::walk::{Step, Stretch, Walk};
 use crate::fs::Fs;
 use crate::record::StoredRecord;
 
-use super::lookup::View;
-use super::time_index::TimeRow;
-use super::walk::{Step, Stretch, Walk};
-use super::window::Window;
-
-/// What a segment has to say of a time.
 #[derive(Default)]
-pub(in crate::storage) struct Answer {
-    /// Offset and timestamp of the record, or the offset of damage that may hide it.
+pub(in crate::storage) struct TimeLookup {
+    /// The offset and timestamp of the record, or the offset of damage that may hide it.
     pub(in crate::storage) found: Option<(i64, i64)>,
-    /// The time index named what the log does not have.
-    pub(in crate::storage) is_odd: bool,
+    /// The time index does not match the log, and should be rebuilt.
+    pub(in crate::storage) is_index_wrong: bool,
 }
 
-/// The first record of a segment at or after a time, and not below the log start.
-///
-/// Every record later than time row i lies behind that row's offset, and a row is added with the offset row that comes next; so the
-/// first record at or after the time lies between the offset row below the first time row that is late enough, and that row's record.
-/// That row and the one before it are checked against the log: garbage among the rows may have led the search astray, and then the
-/// whole segment is looked at.
-pub(in crate::storage) fn find_time<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
-    timestamp: i64,
-    log_start: i64,
-    is_active: bool,
-) -> io::Result<Answer> {
-    let (number, _) = view.time.partition_point(|row| row.timestamp < timestamp);
-    let row = view.time.get(number);
-    // Only an active segment may hold something later than its last time row, and one whose index could not be had.
-    if row.is_none() && !is_active && view.time.len() > 0 {
-        return Ok(Answer::default());
-    }
-    let mut is_odd = false;
-    let before = number
-        .checked_sub(1)
-        .and_then(|number| view.time.get(number));
-    for row in [before, row].into_iter().flatten() {
-        if view.bounds.base + i64::from(row.relative) >= view.bounds.upper {
-            // It stands for a record that readers do not see yet.
-            continue;
+impl<F: Fs> Segment<'_, F> {
+    /// Finds the first record at or after a time, and not below the log start.
+    pub(in crate::storage) fn find_time(
+        &mut self,
+        timestamp: i64,
+        log_start: i64,
+        is_active: bool,
+    ) -> io::Result<TimeLookup> {
+        let (number, _) = self
+            .time_index
+            .partition_point(|it| it.timestamp < timestamp);
+        let entry = self.time_index.get(number);
+        // A record can be later than the last entry only in the active segment, or without an index.
+        if entry.is_none() && !is_active && self.time_index.len() > 0 {
+            return Ok(TimeLookup::default());
         }
-        is_odd |= !is_named(view, window, row)?;
+        let previous = number.checked_sub(1).and_then(|it| self.time_index.get(it));
+        let (walk, is_index_wrong) = self.walk_to_time(previous, entry, log_start)?;
+        Ok(TimeLookup {
+            found: self.scan_for_time(walk, timestamp, log_start, entry)?,
+            is_index_wrong,
+        })
     }
-    let below = match row {
-        _ if is_odd => 0,
-        Some(row) => view.bounds.base + i64::from(row.relative),
-        None => i64::MAX,
-    };
-    let mut walk = Walk::before(view.bounds, window, view.index, below.max(log_start + 1))?;
-    let start = walk.position();
-    // An indexed record before `row` that is later than `before` proves that time entries are missing.
-    if start > 0
-        && let Ok(head) = window.head(view.bounds.layout, start)?
-        && head.last_offset < below
-        && before.is_none_or(|before| head.max_timestamp > before.timestamp)
-    {
-        is_odd = true;
-        walk = Walk::before(view.bounds, window, view.index, log_start + 1)?;
-    }
-    let is_wanted = |stored: &StoredRecord<'_>| {
-        stored.record.timestamp >= timestamp && stored.offset >= log_start
-    };
-    let mut found = None;
-    while found.is_none() {
-        let (position, head) = match walk.step(window, view.index)? {
-            Step::Entry { position, head } => (position, head),
-            Step::Damage(damage) => {
-                let first = damage.offset.max(log_start);
-                if first < damage.next_offset && may_hide(view, window, &damage, row, timestamp)? {
-                    found = Some((first, timestamp));
-                }
-                continue;
+
+    /// A walk that begins before the record of `entry`, and whether the time index is wrong. Garbage
+    /// in it may have misled the search, so both entries are checked against the log. If either is
+    /// wrong, the walk covers the whole segment.
+    fn walk_to_time(
+        &mut self,
+        previous: Option<TimeRow>,
+        entry: Option<TimeRow>,
+        log_start: i64,
+    ) -> io::Result<(Walk, bool)> {
+        let mut is_wrong = false;
+        for entry in [previous, entry].into_iter().flatten() {
+            // An entry beyond the end stands for a record that readers do not see yet.
+            if self.absolute(entry.relative) < self.bounds.upper {
+                is_wrong |= !self.matches_log(entry)?;
             }
-            Step::End => break,
+        }
+        let below = match entry {
+            _ if is_wrong => 0,
+            Some(entry) => self.absolute(entry.relative),
+            None => i64::MAX,
         };
-        if head.max_timestamp < timestamp || head.last_offset < log_start {
-            continue;
+        let walk = self.walk_before(below.max(log_start + 1))?;
+        // An indexed record before `entry` that is later than `previous` proves that entries are missing.
+        if walk.position() > 0
+            && let Some(head) = self.header(walk.position())?
+            && head.last_offset < below
+            && previous.is_none_or(|previous| head.max_timestamp > previous.timestamp)
+        {
+            return Ok((self.walk_before(log_start + 1)?, true));
         }
-        let content = view.bounds.layout.content(window.entry(position, &head)?);
-        let record = content.and_then(|(_, content)| view.first_record(content, is_wanted));
-        // A batch that compaction took records from may have had later ones.
-        if let Ok(Some(record)) = record {
-            found = Some((record.offset, record.timestamp));
-        }
+        Ok((walk, is_wrong))
     }
-    Ok(Answer { found, is_odd })
-}
 
-/// Whether the time index, the damaged header or the next one places `timestamp` in the damage.
-fn may_hide<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
-    damage: &Stretch,
-    row: Option<TimeRow>,
-    timestamp: i64,
-) -> io::Result<bool> {
-    for position in [damage.position, damage.next_position] {
-        let head = window.head(view.bounds.layout, position)?;
-        if head.is_ok_and(|head| head.max_timestamp >= timestamp) {
-            return Ok(true);
+    /// Whether the log has the record that a time entry names, with that timestamp.
+    fn matches_log(&mut self, entry: TimeRow) -> io::Result<bool> {
+        let offset = self.absolute(entry.relative);
+        let mut walk = self.walk_before(offset)?;
+        while let Some((_, head)) = walk.next_head(&mut self.window)? {
+            if head.last_offset >= offset {
+                return Ok(head.last_offset == offset && head.max_timestamp == entry.timestamp);
+            }
+        }
+        Ok(false)
+    }
+
+    fn scan_for_time(
+        &mut self,
+        mut walk: Walk,
+        timestamp: i64,
+        log_start: i64,
+        entry: Option<TimeRow>,
+    ) -> io::Result<Option<(i64, i64)>> {
+        let is_wanted = |stored: &StoredRecord<'_>| {
+            stored.record.timestamp >= timestamp && stored.offset >= log_start
+        };
+        loop {
+            match self.step(&mut walk)? {
+                Step::Entry { head, .. }
+                    if head.max_timestamp < timestamp || head.last_offset < log_start => {}
+                Step::Entry { position, head } => {
+                    let batch = self.window.entry(position, &head)?;
+                    // Compaction may have removed the records that were late enough.
+                    if let Ok((_, content)) = self.bounds.layout.content(batch)
+                        && let Ok(Some(record)) = self.decoder.first_record(content, is_wanted)
+                    {
+                        return Ok(Some((record.offset, record.timestamp)));
+                    }
+                }
+                Step::Damage(damage) => {
+                    let first = damage.offset.max(log_start);
+                    if first < damage.next_offset && self.may_hide(&damage, entry, timestamp)? {
+                        return Ok(Some((first, timestamp)));
+                    }
+                }
+                Step::End => return Ok(None),
+            }
         }
     }
-    let lost = damage.offset..damage.next_offset;
-    Ok(row.is_some_and(|row| lost.contains(&(view.bounds.base + i64::from(row.relative)))))
-}
 
-/// The offset after the segment's last intact entry that begins before `offset`.
-pub(in crate::storage) fn intact_end_before<F: Fs>(
-    view: &View<'_, F>,
-    window: &mut Window<'_>,
-    offset: i64,
-) -> io::Result<Option<i64>> {
-    let mut walk = Walk::before(view.bounds, window, view.index, offset)?;
-    let mut end = None;
-    while walk.expected() < offset
-        && let Some((_, head)) = walk.next_entry(window, view.index)?
-        && head.first_offset < offset
-    {
-        end = Some(head.last_offset + 1);
-    }
-    Ok(end)
-}
-
-/// Whether the record that a time row names is there with the row's timestamp.
-fn is_named<F: Fs>(view: &View<'_, F>, window: &mut Window<'_>, row: TimeRow) -> io::Result<bool> {
-    let offset = view.bounds.base + i64::from(row.relative);
-    let mut walk = Walk::before(view.bounds, window, view.index, offset)?;
-    while let Some((_, head)) = walk.next_head(window)? {
-        if head.last_offset >= offset {
-            return Ok(head.last_offset == offset && head.max_timestamp == row.timestamp);
+    /// Whether the time index, the damaged header or the next one places `timestamp` in the damage.
+    fn may_hide(
+        &mut self,
+        damage: &Stretch,
+        entry: Option<TimeRow>,
+        timestamp: i64,
+    ) -> io::Result<bool> {
+        for position in [damage.position, damage.next_position] {
+            let head = self.header(position)?;
+            if head.is_some_and(|head| head.max_timestamp >= timestamp) {
+                return Ok(true);
+            }
         }
+        let lost = damage.offset..damage.next_offset;
+        Ok(entry.is_some_and(|entry| lost.contains(&self.absolute(entry.relative))))
     }
-    Ok(false)
+
+    /// The offset after the last intact batch that begins before `offset`.
+    pub(in crate::storage) fn intact_end_before(&mut self, offset: i64) -> io::Result<Option<i64>> {
+        let mut walk = self.walk_before(offset)?;
+        let mut end = None;
+        while walk.expected() < offset
+            && let Some((_, head)) = self.next_batch(&mut walk)?
+            && head.first_offset < offset
+        {
+            end = Some(head.last_offset + 1);
+        }
+        Ok(end)
+    }
+
+    /// The largest timestamp of the intact batches that begin within a range of positions, and the
+    /// position at which the next one begins, if there is one.
+    pub(in crate::storage) fn largest_timestamp_in(
+        &mut self,
+        positions: Range<u64>,
+    ) -> io::Result<(Option<i64>, Option<u64>)> {
+        let mut walk = Walk::new(self.bounds, positions.start, self.bounds.base);
+        let mut largest = None;
+        while let Some((position, head)) = self.next_batch(&mut walk)? {
+            if position >= positions.end {
+                return Ok((largest, Some(position)));
+            }
+            largest = largest.max(Some(head.max_timestamp));
+        }
+        Ok((largest, None))
+    }
 }

@@ -1,0 +1,38 @@
+//! Released methods of `Log` that are shorthands for others.
+
+use crate::fs::Fs;
+use crate::record::Isolation;
+use crate::storage::{BatchLimits, Batches, Error, Fetched, Log};
+
+impl<F: Fs> Log<F> {
+    /// Committed records from `offset` on: at most `max_bytes`, but at least one record. Record
+    /// formats 1 and 2 come as they are stored, up to the end of their segment or any damage. So does
+    /// format 3 if the reader `takes_batches`, and the first batch may then begin before `offset`.
+    /// Otherwise the records are converted to format 2.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn fetch(
+        &mut self,
+        offset: i64,
+        max_bytes: u64,
+        takes_batches: bool,
+    ) -> Result<Fetched, Error> {
+        self.fetch_isolated(Isolation::Committed, offset, max_bytes, takes_batches)
+    }
+
+    /// Whole batches within the limits, from the one that holds `offset`. Record format 3 comes as a
+    /// range of its file, which ends before any damage, and the older formats are converted. A batch
+    /// without records spans a gap at the end of the log.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn read_batches(&mut self, offset: i64, limits: BatchLimits) -> Result<Batches, Error> {
+        let (run, _) = self.read_batches_isolated(Isolation::Uncommitted, offset, limits)?;
+        Ok(Batches {
+            pieces: run.piece.into_iter().collect(),
+            records: run.records,
+            has_more: run.has_more,
+        })
+    }
+}

@@ -1,0 +1,303 @@
+//! From an offset to its position in one segment: Kafka's `LogSegment.translateOffset`.
+//!
+//! A binary search in the index gives a position shortly before the offset, and a scan of headers
+//! finds the batch. If the scan meets anything suspect, it is repeated as a [`Walk`], which checks
+//! every batch and passes damage. A wrong index therefore makes a lookup slow, but never wrong.
+
+#![forbid(unsafe_code)]
+
+use std::io;
+use std::ops::Range;
+
+use super::Segment;
+use super::walk::{Step, Walk};
+use crate::api::{CrcMode, IndexStep};
+use crate::format::{EntryHead, Layout};
+use crate::fs::Fs;
+
+/// A shorter scan never counts against the index: its interval may have been larger when the
+/// segment was written.
+const LONG_SCAN_BYTES: u32 = 1024 * 1024;
+
+/// What the caller will do with the batch, which decides how the lookup checks it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::storage) enum Purpose {
+    /// Decode its records.
+    Decode(CrcMode),
+    /// Send its bytes. The checksums of batches from offset `trusted_from` on are not compared.
+    Send { trusted_from: i64 },
+}
+
+impl Purpose {
+    /// Checks as little as possible, for a caller that needs only the position and the header.
+    pub(in crate::storage) const UNCHECKED: Self = Self::Send { trusted_from: 0 };
+}
+
+/// Where a scan begins.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct ScanStart {
+    pub(in crate::storage) position: u64,
+    /// The lowest offset that the batch there may have.
+    pub(in crate::storage) offset: i64,
+    pub(in crate::storage) trace: Trace,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct Lookup {
+    /// The segment that was searched.
+    pub(in crate::storage) base: i64,
+    pub(in crate::storage) outcome: Outcome,
+    pub(in crate::storage) trace: Trace,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) enum Outcome {
+    /// The first batch whose last offset is at least the wanted one.
+    Found(Found),
+    /// The offset lies in damage that begins at `position`. Reading continues at offset `next`.
+    Damaged {
+        position: u64,
+        offset: i64,
+        next: i64,
+    },
+    /// The segment has no such batch.
+    PastEnd,
+}
+
+/// A batch that a lookup has found.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct Found {
+    /// Its segment.
+    pub(in crate::storage) base: i64,
+    pub(in crate::storage) layout: Layout,
+    pub(in crate::storage) position: u64,
+    pub(in crate::storage) head: EntryHead,
+    /// False if the checksum is wrong, and the reader has asked for such records too.
+    pub(in crate::storage) crc_ok: bool,
+}
+
+impl Found {
+    /// The position after the batch.
+    pub(in crate::storage) fn end(&self) -> u64 {
+        self.position + u64::from(self.head.length)
+    }
+}
+
+/// The steps of a lookup, as EXPLAIN shows them.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::storage) struct Trace {
+    /// The index entry at which the scan began; `None` for the start of the segment.
+    pub(in crate::storage) index_step: Option<IndexStep>,
+    pub(in crate::storage) scanned_bytes: u64,
+    pub(in crate::storage) skipped_batches: u64,
+    /// The index has wrong or missing entries, and should be rebuilt.
+    pub(in crate::storage) is_index_wrong: bool,
+}
+
+impl<F: Fs> Segment<'_, F> {
+    /// Finds the last index entry at or below `offset`, by a binary search over the mapped index.
+    pub(in crate::storage) fn search_index(&mut self, offset: i64) -> io::Result<ScanStart> {
+        let relative = self.relative(offset);
+        let (count, probes) = self.index.search_offset(relative);
+        self.last_valid_entry(count, relative, probes)
+    }
+
+    /// Scans forward to the batch that holds `offset`, which takes less than one index interval.
+    pub(in crate::storage) fn scan(
+        &mut self,
+        mut start: ScanStart,
+        offset: i64,
+        purpose: Purpose,
+    ) -> io::Result<Lookup> {
+        let outcome = match self.scan_headers(&mut start, offset, purpose)? {
+            Some(outcome) => outcome,
+            None => self.scan_checked(&mut start, offset, purpose)?,
+        };
+        Ok(Lookup {
+            base: self.bounds.base,
+            outcome,
+            trace: start.trace,
+        })
+    }
+
+    /// An offset as the index stores it.
+    pub(in crate::storage) fn relative(&self, offset: i64) -> u32 {
+        u32::try_from(offset.saturating_sub(self.bounds.base)).unwrap_or(u32::MAX)
+    }
+
+    /// The last of the first `count` index entries that points to a batch with its offset, or else
+    /// the start of the segment. An entry above `relative` can only be damaged.
+    fn last_valid_entry(
+        &mut self,
+        count: usize,
+        relative: u32,
+        probes: u32,
+    ) -> io::Result<ScanStart> {
+        let base = self.bounds.base;
+        let mut start = ScanStart {
+            position: 0,
+            offset: base,
+            trace: Trace::default(),
+        };
+        for number in (0..count).rev() {
+            let Some(entry) = self.index.get(number) else {
+                continue;
+            };
+            if u64::from(entry.position) < self.size()
+                && entry.relative <= relative
+                && let Some(head) = self.bounds.indexed_head(&mut self.window, entry, base)?
+            {
+                (start.position, start.offset) = (entry.position.into(), head.first_offset);
+                start.trace.index_step = Some(IndexStep {
+                    entry: number as u64 + 1,
+                    entries: self.index.len() as u64,
+                    relative_offset: entry.relative,
+                    position: entry.position,
+                    probes,
+                });
+                break;
+            }
+            start.trace.is_index_wrong = true;
+        }
+        Ok(start)
+    }
+
+    /// The usual scan, which skips batches by their headers. `None` if something is suspect.
+    pub(in crate::storage) fn scan_headers(
+        &mut self,
+        start: &mut ScanStart,
+        offset: i64,
+        purpose: Purpose,
+    ) -> io::Result<Option<Outcome>> {
+        let long_scan = u64::from(self.index_interval_bytes.max(LONG_SCAN_BYTES));
+        let (mut position, mut expected, mut skipped) = (start.position, start.offset, 0);
+        while position < self.size() {
+            let Ok(head) = self
+                .bounds
+                .good_head(&mut self.window, position, expected)?
+            else {
+                return Ok(None);
+            };
+            if head.last_offset >= offset {
+                if head.first_offset > offset && skipped > 0 {
+                    break;
+                }
+                start.trace.scanned_bytes = position - start.position;
+                start.trace.skipped_batches = skipped;
+                let is_usable = self.is_usable(position, &head, expected, purpose)?;
+                return Ok(is_usable.then(|| Outcome::Found(self.found(position, head))));
+            }
+            // The batch that is found does not count: it may have an index entry above `offset`.
+            start.trace.is_index_wrong |= position - start.position >= long_scan;
+            position += u64::from(head.length);
+            expected = head.last_offset + 1;
+            skipped += 1;
+        }
+        // The headers lead past the offset. Either it is gone, or one of them has a wrong length.
+        Ok((skipped == 0).then_some(Outcome::PastEnd))
+    }
+
+    /// Whether a batch is intact, or so recent that it is sent without a check.
+    #[inline]
+    fn is_usable(
+        &mut self,
+        position: u64,
+        head: &EntryHead,
+        expected: i64,
+        purpose: Purpose,
+    ) -> io::Result<bool> {
+        let is_trusted = self.bounds.layout == Layout::V3
+            && head.first_offset == expected
+            && matches!(purpose, Purpose::Send { trusted_from } if expected >= trusted_from);
+        let (bounds, window) = (self.bounds, &mut self.window);
+        Ok(is_trusted
+            || bounds
+                .good_entry_by(window, self.index, position, expected)?
+                .is_ok())
+    }
+
+    /// The slow scan, which checks every batch and passes damage.
+    fn scan_checked(
+        &mut self,
+        start: &mut ScanStart,
+        offset: i64,
+        purpose: Purpose,
+    ) -> io::Result<Outcome> {
+        let mut walk = Walk::new(self.bounds, start.position, start.offset);
+        start.trace.skipped_batches = 0;
+        loop {
+            match self.step(&mut walk)? {
+                Step::Entry { position, head } if head.last_offset >= offset => {
+                    start.trace.scanned_bytes = position - start.position;
+                    return Ok(Outcome::Found(self.found(position, head)));
+                }
+                Step::Entry { .. } => start.trace.skipped_batches += 1,
+                Step::Damage(damage) if damage.next_offset <= offset => {}
+                Step::Damage(damage) => {
+                    start.trace.scanned_bytes = damage.position - start.position;
+                    let bytes = damage.position..damage.next_position;
+                    if purpose == Purpose::Decode(CrcMode::Skip)
+                        && let Some(found) = self.find_in_damage(bytes, damage.offset, offset)?
+                    {
+                        return Ok(Outcome::Found(found));
+                    }
+                    return Ok(Outcome::Damaged {
+                        position: damage.position,
+                        offset: damage.offset.max(offset),
+                        next: damage.next_offset,
+                    });
+                }
+                Step::End => return Ok(Outcome::PastEnd),
+            }
+        }
+    }
+
+    /// The first batch at or above `offset` among damaged bytes that is well-formed apart from its
+    /// checksum. `expected` is the lowest offset that these bytes may hold.
+    pub(in crate::storage) fn find_in_damage(
+        &mut self,
+        bytes: Range<u64>,
+        expected: i64,
+        offset: i64,
+    ) -> io::Result<Option<Found>> {
+        let mut walk = Walk::new(self.bounds, bytes.start, expected);
+        while walk.position() < bytes.end
+            && let Some((position, head)) = walk.next_head(&mut self.window)?
+            && walk.position() <= bytes.end
+        {
+            let batch = self.window.entry(position, &head)?;
+            let Ok((head, content)) = self.bounds.layout.content_lenient(batch) else {
+                break;
+            };
+            if head.last_offset >= offset {
+                return Ok(Some(Found {
+                    crc_ok: content.crc_ok(),
+                    ..self.found(position, head)
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline]
+    fn found(&self, position: u64, head: EntryHead) -> Found {
+        Found {
+            base: self.bounds.base,
+            layout: self.bounds.layout,
+            position,
+            head,
+            crc_ok: true,
+        }
+    }
+
+    /// The offset after the last intact batch. The segment may have lost later ones.
+    pub(in crate::storage) fn intact_end_offset(&mut self) -> io::Result<i64> {
+        let start = self.last_valid_entry(self.index.len(), u32::MAX, 0)?;
+        let mut walk = Walk::new(self.bounds, start.position, start.offset);
+        let mut end = self.bounds.base;
+        while let Some((_, head)) = self.next_batch(&mut walk)? {
+            end = head.last_offset + 1;
+        }
+        Ok(end)
+    }
+}
