@@ -374,7 +374,7 @@ impl<F: Fs> Log<F> {
     /// Begins to make everything durable that must be before the first source loses its name.
     fn prepare(&self, merge: &mut Merge<F>) {
         let mut rows = std::mem::take(&mut merge.output.rows);
-        rows.note_time();
+        rows.add_time_entry();
         // Whatever the policy becomes: from here on a missing offset is no loss.
         let marker = (!self.cleaned.is_there()).then(|| self.cleaned.text());
         let times = (merge.stores_append_times).then(|| self.segments.append_times().text());

@@ -28,7 +28,7 @@ impl<F: Fs> Log<F> {
             .range(..)
             .map(|(&base, segment)| (base, segment.bytes));
         let segments: Vec<_> = sealed
-            .chain([(self.segments.active.base, self.segments.active.now.bytes)])
+            .chain([(self.segments.active.base, self.segments.active.size())])
             .collect();
         let mut newest_first = segments.iter().rev().filter(|(_, bytes)| *bytes > 0);
         self.hold_left_ms(now_ms).is_some()

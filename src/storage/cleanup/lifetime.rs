@@ -51,7 +51,7 @@ impl<F: Fs> Log<F> {
             .map_or(self.segments.active.base, |(base, _)| *base);
         let facts = self.facts_of(base, now_ms)?;
         let is_active = base == self.segments.active.base;
-        let first_ms = self.segments.active.now.first_timestamp;
+        let first_ms = self.segments.active.first_timestamp;
         let first_ms = first_ms.filter(|ms| is_active && *ms != NO_TIMESTAMP);
         let mut since_ms = first_ms.or(facts.time()).unwrap_or(now_ms);
         let is_merged = self.config.cleanup.compacts() && base < self.cleaned.dirty();
@@ -89,7 +89,7 @@ impl<F: Fs> Log<F> {
 
     /// The timestamp from which `segment.ms` counts: that of the active segment's first entry.
     pub(crate) fn roll_base_ms(&self) -> Option<i64> {
-        self.segments.active.now.first_timestamp
+        self.segments.active.first_timestamp
     }
 
     /// When and why the log start last moved, if it has since the log was opened.

@@ -26,7 +26,7 @@ impl<F: Fs> Log<F> {
             return Some("retention.ms");
         }
         let bytes_from =
-            self.segments.sealed_bytes_in(segment.base..) + self.segments.active.now.bytes;
+            self.segments.sealed_bytes_in(segment.base..) + self.segments.active.size();
         is_near(bytes_from - segment.bytes, self.config.retention_bytes)
             .then_some("retention.bytes")
     }

@@ -22,7 +22,7 @@ impl<F: Fs> Log<F> {
         // A batch that is larger than a segment would be refused.
         let least = config.max_message_bytes.max(ADVISED_BYTES_MIN);
         let advised = config.retention_bytes.max(i64::from(least));
-        let is_far_above = self.segments.active.now.bytes / 2 > advised.unsigned_abs();
+        let is_far_above = self.segments.active.size() / 2 > advised.unsigned_abs();
         (is_far_above && advised < i64::from(config.segment_bytes)).then_some(advised)
     }
 
@@ -33,7 +33,7 @@ impl<F: Fs> Log<F> {
         }
         let limit_ms = self.config.age_limit_ms();
         let advised = limit_ms.max(ADVISED_MS_MIN);
-        let first_ms = self.segments.active.now.first_timestamp?;
+        let first_ms = self.segments.active.first_timestamp?;
         let is_far_beyond =
             first_ms != NO_TIMESTAMP && now_ms.saturating_sub(first_ms) / 2 > advised;
         let is_kept = now_ms.saturating_sub(self.active_facts().time()?) <= limit_ms;

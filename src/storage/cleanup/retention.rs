@@ -231,7 +231,7 @@ impl<F: Fs> Log<F> {
             self.bytes()
         } else if stable < self.high_watermark() {
             self.segments.sealed_bytes_in(self.segments.floor(stable)..)
-                + self.segments.active.now.bytes
+                + self.segments.active.size()
         } else {
             0
         }
@@ -242,7 +242,7 @@ impl<F: Fs> Log<F> {
         if self.is_read_only() || self.pending_cut.is_some() {
             0
         } else {
-            self.segments.active.now.bytes
+            self.segments.active.size()
         }
     }
 
@@ -261,7 +261,7 @@ impl<F: Fs> Log<F> {
         // a slow clock would cause a roll in every pass.
         if let Some(limit_ms) = self.config.early_seal_ms()
             && self.segments.sealed().is_empty()
-            && let Some(first_ms) = self.segments.active.now.first_timestamp
+            && let Some(first_ms) = self.segments.active.first_timestamp
             && first_ms != NO_TIMESTAMP
             && self.context.age_ms(first_ms, now_ms, limit_ms) > limit_ms
             && self.hold_left_ms(now_ms).is_none()
@@ -409,8 +409,8 @@ impl<F: Fs> Log<F> {
         SegmentFacts {
             base: active.base,
             next_base: self.marks.next(),
-            bytes: active.now.bytes,
-            largest_timestamp: active.now.max_timestamp.map(|row| row.timestamp),
+            bytes: active.size(),
+            largest_timestamp: active.max_timestamp(),
             last_append_ms: Some(active.last_append_ms),
         }
     }
@@ -440,7 +440,7 @@ impl<F: Fs> Log<F> {
 
     fn must_seal_idle(&self, now_ms: i64) -> bool {
         let active = &self.segments.active;
-        if active.now.bytes == 0 || self.pending_cut.is_some() {
+        if active.size() == 0 || self.pending_cut.is_some() {
             return false;
         }
         let idle_ms = now_ms.saturating_sub(active.last_append_ms);

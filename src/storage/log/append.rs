@@ -4,7 +4,6 @@
 
 use std::ops::RangeInclusive;
 
-use crate::format::Layout;
 use crate::fs::Fs;
 use crate::record::{Batch, Record};
 
@@ -41,14 +40,14 @@ impl<F: Fs> Log<F> {
             self.write()?;
             self.roll(now_ms, is_final)?;
         }
-        self.encode(&record, bytes, now_ms);
+        self.encoder().put_record(&record, bytes, now_ms);
         self.spill_if_full()?;
         Ok(offset)
     }
 
     #[inline]
     pub(super) fn spill_if_full(&mut self) -> Result<(), Error> {
-        if self.buffer.len() >= WRITE_BUFFER_BYTES {
+        if self.segments.active.buffer.len() >= WRITE_BUFFER_BYTES {
             self.spill()?;
         }
         Ok(())
@@ -68,11 +67,13 @@ impl<F: Fs> Log<F> {
                 return (count, Some(error));
             }
             count += 1;
-            let room = WRITE_BUFFER_BYTES.saturating_sub(self.buffer.len()) as u64;
+            let room = WRITE_BUFFER_BYTES.saturating_sub(self.segments.active.buffer.len()) as u64;
             let timestamp = self.config.stamp(&record, now_ms);
-            let alike;
-            (alike, next) = self.encode_alike(&mut records, timestamp, room, now_ms);
-            count += alike;
+            let similar;
+            (similar, next) = self
+                .encoder()
+                .put_similar(&mut records, timestamp, room, now_ms);
+            count += similar;
         }
         (count, None)
     }
@@ -105,8 +106,10 @@ impl<F: Fs> Log<F> {
             let mut next = records.next();
             while let Some(record) = next {
                 let (record, bytes) = self.admit(&record, now_ms)?;
-                self.encode(&record, bytes, now_ms);
-                (_, next) = self.encode_alike(&mut records, record.timestamp, u64::MAX, now_ms);
+                self.encoder().put_record(&record, bytes, now_ms);
+                (_, next) =
+                    self.encoder()
+                        .put_similar(&mut records, record.timestamp, u64::MAX, now_ms);
             }
             self.spill_if_full()?;
         } else {
@@ -134,7 +137,7 @@ impl<F: Fs> Log<F> {
         {
             let total = payload + u64::from(batch.count) * head_bytes as u64;
             if self.make_room(first..=end - 1, now_ms, total)? {
-                self.encode_packed(batch, now_ms);
+                self.encoder().put_packed(batch, now_ms);
                 self.spill_if_full()?;
                 return Ok((first, end - 1));
             }
@@ -150,20 +153,20 @@ impl<F: Fs> Log<F> {
         latest: i64,
         total: u64,
     ) -> Result<bool, Error> {
-        if self.buffer.len() as u64 + total > WRITE_BUFFER_BYTES as u64 {
+        if self.segments.active.buffer.len() as u64 + total > WRITE_BUFFER_BYTES as u64 {
             self.spill()?;
         }
         let (first, last) = offsets.into_inner();
         let sum = u32::try_from(total).unwrap_or(u32::MAX);
-        let rows_max = total / u64::from(self.config.index_interval_bytes.max(1)) + 2;
-        let is_within = first == last
-            || self.segments.active.now.bytes + total <= self.segments.active.size_limit;
+        let entries_max = total / u64::from(self.config.index_interval_bytes.max(1)) + 2;
+        let is_within =
+            first == last || self.segments.active.size() + total <= self.segments.active.size_limit;
         Ok(is_within
             && !self
                 .segments
                 .active
                 .must_roll_for(last, latest, sum, &self.config)
-            && self.segments.active.has_room_for_rows(rows_max))
+            && usize::try_from(entries_max).is_ok_and(|it| self.segments.active.has_index_room(it)))
     }
 
     /// Appends a batch that may roll. On an error its new segments are removed, and the segment it began in is active again.
@@ -201,98 +204,5 @@ impl<F: Fs> Log<F> {
             return Err(Error::Exhausted);
         }
         Ok((record, bytes))
-    }
-
-    /// Puts records into the write buffer that need no decision of their own: they have the timestamp of the record before, get no index
-    /// row, cause no roll, and take at most `room` bytes. Returns how many, and the first other record.
-    #[inline]
-    fn encode_alike<'a>(
-        &mut self,
-        records: &mut impl Iterator<Item = Record<'a>>,
-        timestamp: i64,
-        room: u64,
-        now_ms: i64,
-    ) -> (u32, Option<Record<'a>>) {
-        let Some(window) = self.segments.active.window(&self.config) else {
-            return (0, records.next());
-        };
-        let layout = self.segments.active.layout;
-        let mut position = self.segments.active.now.bytes;
-        let end = window.end.min(position.saturating_add(room));
-        let (mut count, mut other) = (0, None);
-        for mut record in records {
-            record.timestamp = self.config.stamp(&record, now_ms);
-            let is_alike = record.timestamp == timestamp
-                && position < window.row_due
-                && self.marks.next() <= window.offset_max;
-            match self.config.stored_bytes(&record) {
-                Ok(bytes) if is_alike && position + u64::from(bytes) <= end => {
-                    layout.put(self.marks.next(), &record, bytes, &mut self.buffer);
-                    position += u64::from(bytes);
-                    self.marks.advance(1);
-                    count += 1;
-                }
-                Ok(_) | Err(_) => {
-                    other = Some(record);
-                    break;
-                }
-            }
-        }
-        self.segments.active.now.bytes = position;
-        (count, other)
-    }
-
-    /// Puts a batch into the write buffer, in stretches of which only the first record may get an index row. The active segment has room
-    /// for all of it.
-    fn encode_packed(&mut self, batch: &Batch<'_>, now_ms: i64) {
-        self.begin_encoding();
-        let (layout, interval) = (
-            self.segments.active.layout,
-            self.config.index_interval_bytes,
-        );
-        let mut entries = batch.entries();
-        loop {
-            let (offset, before) = (self.marks.next(), self.buffer.len());
-            let room = self.segments.active.bytes_without_row(interval);
-            let count = layout.put_packed(offset, now_ms, &mut entries, room, &mut self.buffer);
-            if count == 0 {
-                break;
-            }
-            let bytes = u32::try_from(self.buffer.len() - before).unwrap_or(u32::MAX);
-            self.segments.active.note(offset, now_ms, bytes, interval);
-            self.marks.advance(i64::from(count));
-        }
-        self.segments.active.last_append_ms = now_ms;
-    }
-
-    #[inline]
-    pub(super) fn begin_encoding(&mut self) {
-        if self.buffer.capacity() == 0 {
-            self.buffer = self.context.take_buffer();
-        }
-        if self.segments.active.now.bytes == 0 {
-            self.segments.active.layout = self.config.record_version;
-        }
-    }
-
-    /// Puts a record into the write buffer, as the next of the active segment. [`Log::admit`] has checked it.
-    #[inline]
-    fn encode(&mut self, record: &Record<'_>, bytes: u32, now_ms: i64) {
-        self.begin_encoding();
-        if self.segments.active.layout == Layout::V3 {
-            self.gather(record, bytes);
-        } else {
-            let offset = self.marks.next();
-            let interval = self.config.index_interval_bytes;
-            self.segments
-                .active
-                .layout
-                .put(offset, record, bytes, &mut self.buffer);
-            self.segments
-                .active
-                .note(offset, record.timestamp, bytes, interval);
-        }
-        self.segments.active.last_append_ms = now_ms;
-        self.marks.advance(1);
     }
 }

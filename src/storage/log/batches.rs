@@ -1,18 +1,14 @@
-//! Batches of layout 3 in the write buffer: single records gathered into one, and whole ones of producers.
+//! Appends a Kafka producer's batch: its validation, the check for duplicates, and its offsets.
 
 #![forbid(unsafe_code)]
 
 use crate::format::EncodeError;
 use crate::format::Layout;
-use crate::format::batch::{
-    BatchBuilder, BatchHead, set_append_time, set_create_time, set_first_time, set_place,
-};
-use crate::format::compression::Codec;
+use crate::format::batch::BatchHead;
 use crate::fs::Fs;
-use crate::record::{NO_TIMESTAMP, Record};
 
 use super::producers::transactions::TxnEvent;
-use super::producers::{Admission, Sequence};
+use super::producers::{Admission, Producers, Sequence};
 use super::{Log, WRITE_BUFFER_BYTES};
 use crate::storage::{Error, LogConfig, LogContext, TimestampType};
 
@@ -27,66 +23,7 @@ pub struct Placed {
     pub timestamp: i64,
 }
 
-/// A batch that still grows at the end of the write buffer. [`Log::write`] closes it.
-#[derive(Debug)]
-pub(in crate::storage) struct OpenBatch {
-    builder: BatchBuilder,
-    /// Where it begins in the segment.
-    position: u64,
-    /// The one timestamp of all its records, where the broker sets it.
-    append_time: Option<i64>,
-}
-
 impl<F: Fs> Log<F> {
-    /// Puts a record into the batch at the end of the write buffer, or into a new one where that has enough: a lookup then scans less than an index
-    /// interval, as in the other layouts. [`Log::admit`] has checked the record, whose batch has `bytes` at the most.
-    pub(super) fn gather(&mut self, record: &Record<'_>, bytes: u32) {
-        let append_time = match self.config.timestamp_type {
-            TimestampType::LogAppendTime => Some(record.timestamp),
-            TimestampType::CreateTime => None,
-        };
-        let interval = u64::from(self.config.index_interval_bytes);
-        let has_room = self.open_batch.as_ref().is_some_and(|open| {
-            let len = open.builder.len(&self.buffer) as u64;
-            open.append_time == append_time && len + u64::from(bytes) <= interval
-        });
-        if !has_room {
-            self.close_batch();
-        }
-        let (offset, before) = (self.marks.next(), self.buffer.len());
-        let position = self.segments.active.now.bytes;
-        let buffer = &mut self.buffer;
-        let open = self.open_batch.get_or_insert_with(|| OpenBatch {
-            builder: BatchBuilder::new(offset, record.timestamp, buffer),
-            position,
-            append_time,
-        });
-        let is_taken = open.builder.push(offset, record, buffer);
-        debug_assert!(is_taken, "its length was checked");
-        self.segments.active.now.bytes += (self.buffer.len() - before) as u64;
-    }
-
-    /// Completes the batch at the end of the write buffer, if there is one.
-    pub(super) fn close_batch(&mut self) {
-        let Some(open) = self.open_batch.take() else {
-            return;
-        };
-        let start = self.buffer.len() - open.builder.len(&self.buffer);
-        let head = open
-            .builder
-            .finish(Codec::None, &mut Vec::new(), &mut self.buffer);
-        let stored = self.buffer.get_mut(start..).unwrap_or_default();
-        set_place(stored, head.first_offset, self.epochs.latest());
-        if let Some(timestamp) = open.append_time {
-            set_append_time(stored, timestamp);
-        }
-        let interval = self.config.index_interval_bytes;
-        self.segments.active.now.bytes = open.position;
-        self.segments
-            .active
-            .note(head.last_offset, head.max_timestamp, head.length, interval);
-    }
-
     /// Validates a producer's batch and appends it as it is, but for the offsets and timestamps in its header. `head` is what [`admit`](crate::format::batch::admit) returned for these
     /// bytes. A batch that its producer sent before is not stored again: it is where it was.
     ///
@@ -103,7 +40,7 @@ impl<F: Fs> Log<F> {
         let create_time = self.context.check_batch(&self.config, batch, now_ms)?;
         let sequence = Sequence::of(head).filter(|_| head.base_sequence >= 0);
         if let Some(sequence) = &sequence
-            && let Some(before) = self.find_duplicate(sequence, head)?
+            && let Some(before) = self.producers.find_duplicate(sequence, head)?
         {
             return Ok(before);
         }
@@ -154,8 +91,8 @@ impl<F: Fs> Log<F> {
             .checked_add(i64::from(head.last_offset_delta))
             .filter(|last| *last < i64::MAX)
             .ok_or(Error::Exhausted)?;
-        self.close_batch();
-        if self.buffer.len() + batch.len() > WRITE_BUFFER_BYTES {
+        self.encoder().close_batch();
+        if self.segments.active.buffer.len() + batch.len() > WRITE_BUFFER_BYTES {
             self.spill()?;
         }
         if self
@@ -166,13 +103,7 @@ impl<F: Fs> Log<F> {
             self.write()?;
             self.roll(now_ms, true)?;
         }
-        self.put_encoded(batch, head, first, create_time, now_ms);
-        let interval = self.config.index_interval_bytes;
-        self.segments
-            .active
-            .note(last, timestamp, head.length, interval);
-        self.segments.active.last_append_ms = now_ms;
-        self.marks.advance(last - first + 1);
+        self.encoder().put_batch(batch, head, create_time, now_ms);
         let event = TxnEvent::of(head, batch, self.segments.active.base, first);
         self.producers.transactions.pending.extend(event);
         if let Some(sequence) = &Sequence::of(head)
@@ -198,47 +129,16 @@ impl<F: Fs> Log<F> {
             self.count_new_producers(|producers| producers.await_again(&sequence, now_ms));
         }
     }
+}
 
-    /// Puts a producer's batch into the write buffer, with what the broker sets of it. `create_time` is from [`LogContext::check_batch`].
-    fn put_encoded(
-        &mut self,
-        batch: &[u8],
-        head: &BatchHead,
-        first: i64,
-        create_time: Option<i64>,
-        now_ms: i64,
-    ) {
-        self.begin_encoding();
-        let start = self.buffer.len();
-        self.buffer.extend_from_slice(batch);
-        let stored = self.buffer.get_mut(start..).unwrap_or_default();
-        set_place(stored, first, self.epochs.latest());
-        // As in Kafka, the topic decides who sets the timestamps, and the records decide the largest.
-        match (self.config.timestamp_type, create_time) {
-            (TimestampType::LogAppendTime, _) => set_append_time(stored, now_ms),
-            (TimestampType::CreateTime, Some(max)) => {
-                if max != head.max_timestamp || head.attributes.is_append_time() {
-                    set_create_time(stored, max);
-                }
-            }
-            (TimestampType::CreateTime, None) => {
-                // All records have this delta, normally 0.
-                let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
-                set_first_time(stored, now_ms.wrapping_sub(delta));
-                if delta != 0 {
-                    set_create_time(stored, now_ms);
-                }
-            }
-        }
-    }
-
+impl Producers {
     /// Where the batch is already, if its producer sent it before.
     fn find_duplicate(
         &self,
         sequence: &Sequence,
         head: &BatchHead,
     ) -> Result<Option<Placed>, Error> {
-        match self.producers.admit(sequence) {
+        match self.admit(sequence) {
             Admission::New => Ok(None),
             Admission::Duplicate {
                 first_offset,

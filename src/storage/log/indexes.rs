@@ -15,7 +15,7 @@ impl<F: Fs> Log<F> {
         let is_active = base == active.base;
         // Unwritten index entries would be lost, and files that are being renamed have no name. A
         // later lookup tries again.
-        let must_wait = is_active && active.now != active.written
+        let must_wait = is_active && active.has_unwritten()
             || self.renames.files_of(base).is_some()
             || !self.health.may_change_files();
         if must_wait || !self.segments.rebuilt.insert(base) {

@@ -31,8 +31,8 @@ impl<F: Fs> Log<F> {
         {
             return Ok(false);
         }
-        self.close_batch();
-        let len = self.segments.active.written.bytes - from.position + self.buffer.len() as u64;
+        self.encoder().close_batch();
+        let len = self.segments.active.size() - from.position;
         let Some(len) = usize::try_from(len)
             .ok()
             .filter(|len| journal.accepts(*len))
@@ -130,7 +130,7 @@ impl<F: Fs> Log<F> {
     /// Whether a sync of the active segment is all that [`Log::sync`] has to do.
     pub(crate) fn needs_only_active_sync(&self) -> bool {
         self.health.takes_appends()
-            && self.buffer.is_empty()
+            && self.segments.active.buffer.is_empty()
             && !self.marks.is_durable()
             && !self.has_background()
     }

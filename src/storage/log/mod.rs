@@ -8,8 +8,10 @@
 pub(super) mod aborts;
 mod append;
 mod batches;
+mod encoder;
 pub(super) mod health;
 pub(super) mod in_use;
+mod index_syncs;
 mod indexes;
 pub(super) mod journaled;
 pub(super) mod late;
@@ -40,7 +42,6 @@ use super::data_dir::torn::PendingCut;
 use super::names::segment_file;
 use super::{Error, FsyncPolicy, LogConfig, LogSettings};
 use crate::storage::probe::FailedWrite;
-use batches::OpenBatch;
 pub use batches::Placed;
 use health::{Availability, Health};
 use late::LateRecords;
@@ -79,10 +80,6 @@ pub struct Log<F: Fs> {
     pub(super) trust: trust::Trust,
     /// Where its leader epochs begin.
     pub(crate) epochs: EpochHistory,
-    /// Entries encoded and not written; [`Log::write`] seals them.
-    pub(super) buffer: Vec<u8>,
-    /// The last of them, where it still grows.
-    pub(super) open_batch: Option<OpenBatch>,
     pub(super) unsynced: Unsynced<F>,
     pub(super) renames: Renames<F>,
     /// How far compaction has come.
@@ -144,11 +141,11 @@ impl<F: Fs> Log<F> {
 
     /// [`Log::write`] that passes the bytes to `written` if it succeeds.
     fn write_then(&mut self, written: impl FnOnce(&Self, &[u8])) -> Result<(), Error> {
-        if self.buffer.is_empty() {
+        if self.segments.active.buffer.is_empty() {
             return Ok(());
         }
-        self.close_batch();
-        let mut buffer = std::mem::take(&mut self.buffer);
+        self.encoder().close_batch();
+        let mut buffer = std::mem::take(&mut self.segments.active.buffer);
         self.segments.active.layout.seal(&mut buffer);
         let bytes = buffer.len() as u64;
         let result = self
@@ -271,7 +268,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// As [`Log::sync`].
     pub fn synced_with_all(&mut self) -> Result<(), Error> {
-        let has_more = !self.buffer.is_empty() || self.has_background();
+        let has_more = !self.segments.active.buffer.is_empty() || self.has_background();
         if !self.health.takes_appends() || has_more || self.marks.synced() == self.marks.written() {
             return self.sync();
         }
@@ -408,7 +405,8 @@ impl<F: Fs> Log<F> {
             self.synced_with_all()?;
         } else {
             self.sync()?;
-            self.sync_indexes(&self.segments.active);
+            let failed = index_syncs::sync_indexes(&self.segments.active);
+            self.drop_failed_indexes(self.segments.active.base, failed);
         }
         self.sync_journaled()?;
         self.unsynced.wait_for_times();
@@ -458,7 +456,7 @@ impl<F: Fs> Log<F> {
 
     /// Whether there are appended records that [`Log::sync`] would have to make durable.
     pub fn is_dirty(&self) -> bool {
-        !self.buffer.is_empty() || !self.marks.is_durable()
+        !self.segments.active.buffer.is_empty() || !self.marks.is_durable()
     }
 
     /// Which operations the log serves.

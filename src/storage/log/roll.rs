@@ -8,8 +8,8 @@ use crate::format::Layout;
 use crate::fs::{Fs, OpenMode};
 
 use super::Log;
+use super::index_syncs::{IndexSyncs, sync_indexes};
 use super::marks::Mark;
-use super::sync::IndexSyncs;
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::{Active, Extent};
 use crate::storage::{Error, FsyncPolicy};
@@ -56,6 +56,7 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         let path = segment_file(&self.dir, base, "log");
+        let is_always = self.context.fsync == FsyncPolicy::Always;
         self.sync_before_roll()?;
         self.create_txn_index()?;
         // Nothing is changed yet if a file at rest cannot be opened.
@@ -70,7 +71,11 @@ impl<F: Fs> Log<F> {
             .seal()
             .map_err(Error::io("seal", &path))
             .and_then(|checksum| {
-                let index_syncs = self.spawn_index_syncs();
+                // Automatic segments roll often. The roll then waits only once for their indexes
+                // and the directory.
+                let index_syncs = (is_always && self.config.has_automatic_segments)
+                    .then(|| IndexSyncs::spawn(&self.context.fs, &self.segments.active))
+                    .flatten();
                 Ok((self.create_segment(now_ms)?, checksum, index_syncs))
             });
         let (mut active, checksum, index_syncs) = match created {
@@ -97,11 +102,9 @@ impl<F: Fs> Log<F> {
         times.set_index_checksum(base, (extent.bytes, checksum));
         self.update_size_limit();
         self.marks.note_written(next_base, 0);
-        if self.context.fsync == FsyncPolicy::Always {
-            match failed_indexes {
-                Some(failed) => self.drop_failed_indexes(base, failed),
-                None => self.sync_sealed_indexes(&active),
-            }
+        if is_always {
+            let failed = failed_indexes.unwrap_or_else(|| sync_indexes(&active));
+            self.drop_failed_indexes(base, failed);
             self.marks.note_durable();
         } else {
             self.unsynced.push(active, next_base);
@@ -201,8 +204,8 @@ impl<F: Fs> Log<F> {
 
     /// Undoes a batch: removes the segments it opened, youngest first, and makes the one it began in active again, cut back.
     pub(in crate::storage) fn go_back(&mut self, savepoint: &Savepoint, now_ms: i64) {
-        self.open_batch = None;
-        self.buffer.clear();
+        self.segments.active.open_batch = None;
+        self.segments.active.buffer.clear();
         if let Err(error) = self.reopen_savepoint(savepoint, now_ms) {
             self.turn_read_only("rolling back a failed batch", &error);
         }

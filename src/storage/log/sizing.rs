@@ -30,7 +30,7 @@ impl<F: Fs> Log<F> {
         if self.config.has_automatic_segments {
             let name = format!("{}/{}", self.label(), self.segments.active.base);
             let hash = murmur2(name.as_bytes()).cast_unsigned();
-            let (sealed, active) = (self.segments.sealed_bytes(), self.segments.active.now.bytes);
+            let (sealed, active) = (self.segments.sealed_bytes(), self.segments.active.size());
             limit = limit.min(automatic_limit(sealed, active, hash));
         }
         self.segments.active.size_limit = limit;

@@ -188,7 +188,7 @@ impl<F: Fs> Log<F> {
     /// Expires producers between snapshots, which a quiet partition rarely takes.
     pub(in crate::storage) fn expire_producers(&mut self) {
         let count = self.producers.len();
-        if count == 0 || !self.buffer.is_empty() {
+        if count == 0 || !self.segments.active.buffer.is_empty() {
             return;
         }
         self.forget_idle_producers();
@@ -253,7 +253,7 @@ impl<F: Fs> Log<F> {
         if self.producers.is_empty() {
             return true;
         }
-        if !self.buffer.is_empty() || self.sync_written().is_err() {
+        if !self.segments.active.buffer.is_empty() || self.sync_written().is_err() {
             return false;
         }
         let mut written = self.write_snapshot();

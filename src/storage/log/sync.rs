@@ -9,15 +9,16 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
+use crate::fs::Fs;
 use crate::fs::task::Task;
-use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 
 use super::Log;
+use super::index_syncs::{FailedIndexes, sync_index_files, sync_indexes};
+use crate::storage::Error;
 use crate::storage::data_dir::replace_whole;
 use crate::storage::names::{APPEND_TIMES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
-use crate::storage::{Error, FsyncPolicy};
 
 /// A sealed segment whose bytes were not synced at the roll. It keeps the files that wrote them: only there a failed writeback is
 /// reported.
@@ -39,23 +40,6 @@ enum Syncing {
         Task<Vec<io::Result<()>>>,
         Task<Result<FailedIndexes, Error>>,
     ),
-}
-
-/// Suffixes of indexes whose sync failed, and why.
-type FailedIndexes = Vec<(&'static str, io::Error)>;
-
-/// The running syncs of a segment's two indexes, by suffix.
-pub(super) struct IndexSyncs([(&'static str, FileSyncs); 2]);
-
-type FileSyncs = Task<Vec<io::Result<()>>>;
-
-impl IndexSyncs {
-    pub(super) fn wait(self) -> FailedIndexes {
-        self.0
-            .into_iter()
-            .filter_map(|(suffix, task)| Some((suffix, task.wait().pop()?.err()?)))
-            .collect()
-    }
 }
 
 /// What waits for a sync, and the sync that is under way.
@@ -334,7 +318,7 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         self.synced(segment.files.log.sync_data())?;
-        self.sync_sealed_indexes(&segment.files);
+        self.drop_failed_indexes(segment.files.base, sync_indexes(&segment.files));
         // A batch of this turn may continue in the next segment. If that sync fails, all of it is refused.
         if segment.next_base <= self.high_watermark() {
             self.note_durable_below(segment.next_base);
@@ -345,56 +329,6 @@ impl<F: Fs> Log<F> {
     fn note_durable_below(&mut self, base: i64) {
         if self.marks.note_durable_below(base) {
             self.note_durable();
-        }
-    }
-
-    /// Under `always`, starts to sync the indexes of an automatic segment that is being sealed, so
-    /// that the roll waits only once for them and the directory.
-    pub(super) fn spawn_index_syncs(&self) -> Option<IndexSyncs> {
-        if self.context.fsync != FsyncPolicy::Always || !self.config.has_automatic_segments {
-            return None;
-        }
-        let syncs = [
-            ("index", self.segments.active.index.background_sync()?),
-            ("timeindex", self.segments.active.time.background_sync()?),
-        ];
-        let spawn = |(suffix, sync)| (suffix, self.context.fs.spawn_syncs(vec![sync]));
-        Some(IndexSyncs(syncs.map(spawn)))
-    }
-
-    pub(super) fn drop_failed_indexes(&mut self, base: i64, failed: FailedIndexes) {
-        for (suffix, error) in failed {
-            self.health.unindexed.insert(base);
-            self.drop_index(&segment_file(&self.dir, base, suffix), &error);
-        }
-    }
-
-    pub(super) fn sync_sealed_indexes(&mut self, segment: &Active<F>) {
-        if !self.sync_indexes(segment) {
-            self.health.unindexed.insert(segment.base);
-        }
-    }
-
-    /// Syncs the indexes of a segment; one that fails is removed, so that it is rebuilt from the log. Returns whether both succeeded.
-    pub(super) fn sync_indexes(&self, Active { index, time, .. }: &Active<F>) -> bool {
-        let mut is_synced = true;
-        for (path, result) in [(index.path(), index.sync()), (time.path(), time.sync())] {
-            if let Err(error) = result {
-                self.drop_index(path, &error);
-                is_synced = false;
-            }
-        }
-        is_synced
-    }
-
-    fn drop_index(&self, path: &Path, error: &io::Error) {
-        log::error!(
-            "fdatasync of {} failed: {error}; it will be rebuilt",
-            path.display()
-        );
-        let fs = &self.context.fs;
-        if let Err(error) = fs.remove_file(path).and_then(|()| fs.sync_dir(&self.dir)) {
-            log::error!("{} cannot be removed: {error}", path.display());
         }
     }
 }
@@ -414,24 +348,4 @@ fn write_times<F: Fs>(fs: &F, dir: &Path, times: &str) {
     if let Err(error) = replace_whole(fs, &tmp, &dir.join(APPEND_TIMES), times) {
         log::warn!("{error}");
     }
-}
-
-/// Syncs the indexes that a sealed segment has; fails only without a free descriptor. A new descriptor may miss a failed write, but an
-/// index is checked against its log.
-fn sync_index_files<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<FailedIndexes, Error> {
-    let mut failed = Vec::new();
-    for suffix in ["index", "timeindex"] {
-        let path = segment_file(dir, base, suffix);
-        let synced = fs
-            .open(&path, OpenMode::Read)
-            .and_then(|file| file.sync_data());
-        match synced {
-            Err(error) if is_out_of_descriptors(&error) => {
-                return Err(Error::io("fdatasync", &path)(error));
-            }
-            Err(error) if error.kind() != io::ErrorKind::NotFound => failed.push((suffix, error)),
-            Ok(()) | Err(_) => {}
-        }
-    }
-    Ok(failed)
 }

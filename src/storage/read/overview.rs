@@ -27,7 +27,7 @@ impl<F: Fs> Log<F> {
 
     /// The broker's clock at the last append; `None` if all segments are empty.
     pub(crate) fn last_write_ms(&self) -> Option<i64> {
-        if self.segments.active.now.bytes > 0 {
+        if self.segments.active.size() > 0 {
             return Some(self.segments.active.last_append_ms);
         }
         let (base, _) = self.segments.sealed().last_key_value()?;

@@ -146,7 +146,7 @@ impl<F: Fs> Log<F> {
     pub fn largest_of_all(&mut self) -> Result<Option<i64>, Error> {
         let active = &self.segments.active;
         // Few records have a row, and readers may not see the newest record yet.
-        let rows = [active.written.max_timestamp, active.time.last()];
+        let rows = [active.written.max_timestamp, active.last_time_entry()];
         let seen_end = self.marks.published().offset;
         let is_seen = |row: &TimeRow| active.base + i64::from(row.relative) < seen_end;
         let newest = rows.into_iter().flatten().find(is_seen);

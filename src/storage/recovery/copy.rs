@@ -10,7 +10,8 @@ use crate::storage::data_dir::append_times::AppendTimes;
 use crate::storage::data_dir::{EpochHistory, replace};
 use crate::storage::log::producers::txn_index::{Aborted, ENTRY_BYTES};
 use crate::storage::names::log_sizes;
-use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES, read_rows};
+use crate::storage::segment::index_builder::IndexBuilder;
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::offset_index::OffsetRows;
 use crate::storage::segment::salvage::{extend_index, has_intact_entries};
 use crate::storage::segment::sparse_index::encode;
@@ -55,7 +56,7 @@ fn build_indexes(
     rows: &dyn OffsetRows,
 ) -> io::Result<(Indexes, u64)> {
     let (base, interval) = (offsets.start, LogConfig::default().index_interval_bytes);
-    let mut builder = RowBuilder::default();
+    let mut builder = IndexBuilder::default();
     let (mut last_hole, mut intact_bytes) = (None, 0);
     if let Some(bounds) = detect_bounds(window, base, offsets.end, rows)? {
         let mut walk = Walk::new(bounds, 0, base);
@@ -63,7 +64,7 @@ fn build_indexes(
         loop {
             match walk.step(window, rows)? {
                 Step::Entry { position, head } => {
-                    builder.note(base, position, &head, interval, hole.is_some());
+                    builder.add_stored(base, position, &head, interval, hole.is_some());
                     last_hole = hole.take().or(last_hole);
                     intact_bytes += u64::from(head.length);
                 }
@@ -72,8 +73,8 @@ fn build_indexes(
             }
         }
     }
-    builder.note_time();
-    let (offsets, times) = (builder.offset_rows, builder.time_rows);
+    builder.add_time_entry();
+    let (offsets, times) = (builder.offset_entries, builder.time_entries);
     let files = [
         ("index", encode(offsets.len(), offsets.into_iter())),
         ("timeindex", encode(times.len(), times.into_iter())),

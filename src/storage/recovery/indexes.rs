@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
-use crate::storage::segment::index_rows::{RowBuilder, cut_index};
+use crate::storage::segment::index_builder::IndexBuilder;
+use crate::storage::segment::index_rows::cut_index;
 use crate::storage::segment::offset_index::{OffsetIndex, OffsetRow, OffsetRows};
 use crate::storage::segment::sparse_index::{Row, SparseIndex, encode, partition_point};
 use crate::storage::segment::time_index::{TimeIndex, TimeRow};
@@ -138,7 +139,7 @@ impl<'a, F: Fs> ScanStart<'a, F> {
         &self,
         window: &mut Window<'_>,
         last: Option<TimeRow>,
-    ) -> io::Result<(RowBuilder, bool)> {
+    ) -> io::Result<(IndexBuilder, bool)> {
         let Self {
             bounds, index, row, ..
         } = *self;
@@ -151,7 +152,7 @@ impl<'a, F: Fs> ScanStart<'a, F> {
         let mut position = position_of(number).filter(|_| number > 0).unwrap_or(0);
         let end = u64::from(row.position);
 
-        let mut builder = RowBuilder::after(Some(row), last);
+        let mut builder = IndexBuilder::after(Some(row), last);
         let mut is_confirmed = last.is_none();
         let mut at_least = bounds.base;
         window.read_at_least(end.saturating_sub(position).min(HEADERS_CHUNK_BYTES));
@@ -163,11 +164,11 @@ impl<'a, F: Fs> ScanStart<'a, F> {
             let relative = u32::try_from(head.last_offset - bounds.base).unwrap_or(u32::MAX);
             is_confirmed |= last
                 .is_some_and(|it| it.relative == relative && it.timestamp == head.max_timestamp);
-            builder.note_max(relative, head.max_timestamp);
+            builder.add_timestamp(relative, head.max_timestamp);
             // Time entries are made together with offset entries.
             if position_of(number) == Some(position) {
                 number += 1;
-                builder.note_time();
+                builder.add_time_entry();
             }
             position += u64::from(head.length);
             at_least = head.last_offset + 1;
@@ -178,8 +179,8 @@ impl<'a, F: Fs> ScanStart<'a, F> {
         if let Some(last) = last.filter(|last| last.relative == row.relative) {
             is_confirmed = head.is_ok_and(|head| last.timestamp == head.max_timestamp);
         } else if let Ok(head) = head {
-            builder.note_max(row.relative, head.max_timestamp);
-            builder.note_time();
+            builder.add_timestamp(row.relative, head.max_timestamp);
+            builder.add_time_entry();
         }
         Ok((builder, is_confirmed))
     }
@@ -192,15 +193,15 @@ pub(super) struct IndexRebuild {
     pub(super) start_position: u64,
     kept_offsets: usize,
     kept_times: usize,
-    pub(super) builder: RowBuilder,
+    pub(super) builder: IndexBuilder,
 }
 
 impl IndexRebuild {
     /// The numbers of entries of the offset index and of the time index.
     pub(super) fn entry_counts(&self) -> (usize, usize) {
         (
-            self.kept_offsets + self.builder.offset_rows.len(),
-            self.kept_times + self.builder.time_rows.len(),
+            self.kept_offsets + self.builder.offset_entries.len(),
+            self.kept_times + self.builder.time_entries.len(),
         )
     }
 
@@ -215,7 +216,7 @@ impl IndexRebuild {
         base: i64,
     ) -> io::Result<(usize, usize)> {
         let path = |suffix| segment_file(dir, base, suffix);
-        let (offsets, times) = (&self.builder.offset_rows, &self.builder.time_rows);
+        let (offsets, times) = (&self.builder.offset_entries, &self.builder.time_entries);
         let offsets = FileUpdate::plan(fs, path("index"), self.kept_offsets, offsets)?;
         let times = FileUpdate::plan(fs, path("timeindex"), self.kept_times, times)?;
         let index: Option<OffsetIndex<F>> = open_if_exists(fs, &path("index"))?;
@@ -242,7 +243,7 @@ impl IndexRebuild {
     ) -> io::Result<bool> {
         let path = |suffix| segment_file(dir, offsets.start, suffix);
         let is_sealed = offsets.end != i64::MAX;
-        let (offset_rows, time_rows) = (&self.builder.offset_rows, &self.builder.time_rows);
+        let (offset_rows, time_rows) = (&self.builder.offset_entries, &self.builder.time_entries);
         let update = FileUpdate::plan(fs, path("index"), self.kept_offsets, offset_rows)?;
         if syncs && !update.missing.is_empty() {
             // A crash must not leave old time entries next to new offset entries.

@@ -252,8 +252,6 @@ impl<'o, F: Fs> Opening<'o, F> {
             marks: Marks::new(end),
             trust: Trust::default(),
             epochs: EpochHistory::new(context.checkpoints.leader_epoch()),
-            buffer: Vec::new(),
-            open_batch: None,
             unsynced: Unsynced::default(),
             late: LateRecords::default(),
             last_deletion: None,
@@ -274,7 +272,7 @@ impl<'o, F: Fs> Opening<'o, F> {
     /// log end. On a full disk, the next append tries again. Then advances the recovery point.
     fn prepare_for_appends(&self, log: &mut Log<F>) -> Result<(), Error> {
         let is_empty_below_end =
-            log.marks.next() > log.segments.active.base && log.segments.active.now.bytes == 0;
+            log.marks.next() > log.segments.active.base && log.segments.active.size() == 0;
         let prepared = match log.pending_cut {
             // `sync_opened` truncates all logs together.
             Some(_) if self.defers_syncs => Ok(()),

@@ -10,9 +10,8 @@ use crate::storage::context::LogContext;
 use crate::storage::data_dir::PROPERTIES;
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::log::Log;
-use crate::storage::segment::active::{Active, Extent};
+use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::{Content, SegmentFile};
-use crate::storage::segment::sparse_index::SparseIndex;
 use crate::storage::{Availability, Error, LogConfig, LogSettings, Until};
 
 impl<F: Fs> Log<F> {
@@ -139,20 +138,7 @@ impl<F: Fs> Opening<'_, F> {
         let files = &self.context.files;
         let path = Rc::from(self.dir.with_file_name(PROPERTIES));
         let file = SegmentFile::open(files, &path, OpenMode::Read, Content::Log)?;
-        let active = Active {
-            base,
-            log: file,
-            index: SparseIndex::empty(&path),
-            time: SparseIndex::empty(&path),
-            layout: self.config.record_version,
-            now: Extent::default(),
-            written: Extent::default(),
-            last_append_ms: self.now_ms,
-            created_ms: self.now_ms,
-            must_roll: false,
-            size_limit: self.config.segment_bytes.into(),
-            writeback_from: 0,
-        };
+        let active = Active::empty(base, file, &self.config, self.now_ms);
         Ok(LastSegment::intact(active, base))
     }
 }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::format::batch::BatchHead;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::EpochHistory;
-use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES};
+use crate::storage::segment::index_builder::IndexBuilder;
+use crate::storage::segment::index_rows::SCAN_CHUNK_BYTES;
 use crate::storage::segment::sparse_index::encode;
 use crate::storage::segment::walk::{Bounds, Walk};
 use crate::storage::segment::window::Window;
@@ -98,7 +99,7 @@ impl IntactPrefix {
                 }
                 Verdict::Undecodable(_) => break,
             }
-            builder.note(base, prefix.bytes, &head, interval, false);
+            builder.add_stored(base, prefix.bytes, &head, interval, false);
             prefix.has_gaps |= head.first_offset > prefix.end_offset;
             (prefix.bytes, prefix.end_offset) = (walk.position(), walk.expected());
         }
@@ -109,7 +110,7 @@ impl IntactPrefix {
     /// Writes the final entry of the time index.
     pub(crate) fn completed(&self, fs: &impl Fs, log: &Path) -> io::Result<Self> {
         let (mut prefix, mut builder) = (self.clone(), self.builder());
-        builder.note_time();
+        builder.add_time_entry();
         prefix.append_to_indexes(fs, log, &builder)?;
         Ok(prefix)
     }
@@ -150,13 +151,13 @@ impl IntactPrefix {
     }
 
     /// Restores the index builder to where the last call left it.
-    fn builder(&self) -> RowBuilder {
+    fn builder(&self) -> IndexBuilder {
         let offset = |(relative, position): (u32, u32)| OffsetRow { relative, position };
         let time = |(timestamp, relative): (i64, u32)| TimeRow {
             timestamp,
             relative,
         };
-        let mut builder = RowBuilder::after(
+        let mut builder = IndexBuilder::after(
             self.last_offset_entry.map(offset),
             self.last_time_entry.map(time),
         );
@@ -168,12 +169,12 @@ impl IntactPrefix {
         &mut self,
         fs: &impl Fs,
         log: &Path,
-        builder: &RowBuilder,
+        builder: &IndexBuilder,
     ) -> io::Result<()> {
-        if let Some(last) = builder.offset_rows.last() {
+        if let Some(last) = builder.offset_entries.last() {
             self.last_offset_entry = Some((last.relative, last.position));
         }
-        if let Some(last) = builder.time_rows.last() {
+        if let Some(last) = builder.time_entries.last() {
             self.last_time_entry = Some((last.timestamp, last.relative));
         }
         self.max_time = builder
@@ -181,7 +182,7 @@ impl IntactPrefix {
             .map(|max| (max.timestamp, max.relative));
         let [offsets, times] = ["index", "timeindex"].map(|suffix| log.with_extension(suffix));
         self.offset_index
-            .append(fs, &offsets, &builder.offset_rows)?;
-        self.time_index.append(fs, &times, &builder.time_rows)
+            .append(fs, &offsets, &builder.offset_entries)?;
+        self.time_index.append(fs, &times, &builder.time_entries)
     }
 }

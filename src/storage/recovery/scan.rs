@@ -120,7 +120,7 @@ impl<F: Fs> Scan<'_, F> {
         self.walk(&mut window, bounds, rows, &mut result)?;
         if !self.is_last {
             // The time index of a sealed segment ends with its largest timestamp.
-            result.indexes.builder.note_time();
+            result.indexes.builder.add_time_entry();
         }
         result.read_bytes += window.read_bytes();
         Ok(result)
@@ -143,7 +143,7 @@ impl<F: Fs> Scan<'_, F> {
                     // An old index entry that leads past damage is kept.
                     let is_kept = old_rows.has(base, position, &head);
                     let builder = &mut result.indexes.builder;
-                    builder.note(base, position, &head, self.name.interval, is_kept);
+                    builder.add_stored(base, position, &head, self.name.interval, is_kept);
                     result.end_offset = head.last_offset + 1;
                 }
                 Step::Damage(bad) => match self.cause(window, &bad, result)? {

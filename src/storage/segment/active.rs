@@ -1,7 +1,7 @@
-//! The active segment: appends go to this one.
+//! The active segment, which takes the appends.
 //!
-//! Entries and index rows are gathered (the entries in the log's write buffer, the rows in the indexes) and written
-//! together; [`Active::revert`] brings the segment back to what is written.
+//! Batches collect in its write buffer, and their index entries in an [`IndexBuilder`].
+//! [`Active::write`] writes both, and [`Active::revert`] returns to the last successful write.
 
 #![forbid(unsafe_code)]
 
@@ -10,8 +10,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use crate::format::Layout;
+use crate::format::batch::BatchBuilder;
 use crate::fs::{File, Fs, OpenMode};
 
+use super::index_builder::IndexBuilder;
 use super::offset_index::{OffsetIndex, OffsetRow};
 use super::open_files::{Content, OpenFiles, SegmentFile};
 use super::sparse_index::SparseIndex;
@@ -19,30 +21,27 @@ use super::time_index::{TimeIndex, TimeRow};
 use crate::storage::LogConfig;
 use crate::storage::names::segment_file;
 
-/// The extent of a segment, to which a failed write returns.
+/// What the files of a segment hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::storage) struct Extent {
-    /// Bytes of entries.
+    /// The size of the `.log` file.
     pub(in crate::storage) bytes: u64,
-    /// The first entry's timestamp.
+    /// The largest timestamp of the first batch.
     pub(in crate::storage) first_timestamp: Option<i64>,
-    /// The largest timestamp and the record that carries it.
+    /// The largest timestamp of all, and the record that has it.
     pub(in crate::storage) max_timestamp: Option<TimeRow>,
-    /// Rows of the offset index.
+    /// The number of entries in the offset index.
     pub(in crate::storage) offset_rows: usize,
-    /// Rows of the time index.
+    /// The number of entries in the time index.
     pub(in crate::storage) time_rows: usize,
 }
 
-/// Where the next entries may stand, as far as nothing else has to be looked at.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::storage) struct Window {
-    /// An entry that starts here or behind gets an index row.
-    pub(in crate::storage) row_due: u64,
-    /// They end here at the latest.
-    pub(in crate::storage) end: u64,
-    /// The last offset.
-    pub(in crate::storage) offset_max: i64,
+/// A batch of single records that still grows at the end of the write buffer.
+#[derive(Debug)]
+pub(in crate::storage) struct OpenBatch {
+    pub(in crate::storage) builder: BatchBuilder,
+    /// The one timestamp of all its records, if the broker sets it.
+    pub(in crate::storage) append_time: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -51,26 +50,57 @@ pub(in crate::storage) struct Active<F: Fs> {
     pub(in crate::storage) log: SegmentFile<F>,
     pub(in crate::storage) index: OffsetIndex<F>,
     pub(in crate::storage) time: TimeIndex<F>,
-    /// The layout of its entries; of those to come where it is empty.
+    /// The record format of its batches, or of those to come if it is empty.
     pub(in crate::storage) layout: Layout,
-    /// Including the write buffer.
-    pub(in crate::storage) now: Extent,
-    /// Written to the files.
     pub(in crate::storage) written: Extent,
-    /// Milliseconds of the broker's clock at the last append.
+    /// The batches that are appended, but not written yet.
+    pub(in crate::storage) buffer: Vec<u8>,
+    pub(in crate::storage) open_batch: Option<OpenBatch>,
+    /// The index entries of those batches.
+    unwritten: IndexBuilder,
+    /// As in [`Extent`], with the write buffer.
+    pub(in crate::storage) first_timestamp: Option<i64>,
+    /// The broker's clock at the last append.
     pub(in crate::storage) last_append_ms: i64,
     /// The time of the roll that created it, or a later one if it was reopened.
     pub(in crate::storage) created_ms: i64,
-    /// The next append rolls, whatever the rules say: nothing may follow damage, or a gap in an index.
+    /// The next append must roll, because nothing may follow damage or a gap in an index.
     pub(in crate::storage) must_roll: bool,
     /// It is sealed before it would exceed this many bytes.
     pub(in crate::storage) size_limit: u64,
-    /// Writeback was requested up to here, bytes.
+    /// The position up to which writeback was requested.
     pub(in crate::storage) writeback_from: u64,
 }
 
 impl<F: Fs> Active<F> {
-    /// Creates the three files of a new segment. Stale files of the name (a segment that could not be removed) are emptied.
+    /// An empty segment without index files.
+    pub(in crate::storage) fn empty(
+        base: i64,
+        log: SegmentFile<F>,
+        config: &LogConfig,
+        now_ms: i64,
+    ) -> Self {
+        Self {
+            base,
+            log,
+            index: SparseIndex::empty(),
+            time: SparseIndex::empty(),
+            layout: config.record_version,
+            written: Extent::default(),
+            buffer: Vec::new(),
+            open_batch: None,
+            unwritten: IndexBuilder::default(),
+            first_timestamp: None,
+            last_append_ms: now_ms,
+            created_ms: now_ms,
+            must_roll: false,
+            size_limit: config.segment_bytes.into(),
+            writeback_from: 0,
+        }
+    }
+
+    /// Creates the three files of a new segment. Stale files of that name, from a segment that could
+    /// not be removed, are emptied.
     pub(in crate::storage) fn create(
         files: &Rc<OpenFiles<F>>,
         dir: &Path,
@@ -86,7 +116,7 @@ impl<F: Fs> Active<F> {
         Self::open(files, dir, base, log, config, extent, layout, now_ms)
     }
 
-    /// Opens the log of a segment, for [`Active::open`].
+    /// Opens the `.log` file, for [`Active::open`].
     pub(in crate::storage) fn open_log(
         files: &Rc<OpenFiles<F>>,
         dir: &Path,
@@ -97,7 +127,7 @@ impl<F: Fs> Active<F> {
         SegmentFile::open(files, &path, mode, Content::Log)
     }
 
-    /// Opens the indexes beside a log whose extent is known.
+    /// Opens the indexes of a `.log` file whose extent is known.
     #[expect(
         clippy::too_many_arguments,
         reason = "the parts of a segment, each of its own type"
@@ -112,72 +142,138 @@ impl<F: Fs> Active<F> {
         layout: Layout,
         last_append_ms: i64,
     ) -> io::Result<Self> {
-        let capacity = config.segment_index_bytes;
-        let index_path = segment_file(dir, base, "index");
-        let index = SparseIndex::open_active(files, &index_path, extent.offset_rows, capacity)?;
-        let time_path = segment_file(dir, base, "timeindex");
-        let time = SparseIndex::open_active(files, &time_path, extent.time_rows, capacity)?;
-        Ok(Self {
-            base,
-            log,
-            index,
-            time,
+        let (capacity, path) = (config.segment_index_bytes, |it| segment_file(dir, base, it));
+        let mut active = Self {
+            index: SparseIndex::open_active(files, &path("index"), extent.offset_rows, capacity)?,
+            time: SparseIndex::open_active(files, &path("timeindex"), extent.time_rows, capacity)?,
             layout,
-            now: extent,
             written: extent,
-            last_append_ms,
-            created_ms: last_append_ms,
-            must_roll: false,
-            size_limit: config.segment_bytes.into(),
             writeback_from: extent.bytes,
-        })
+            ..Self::empty(base, log, config, last_append_ms)
+        };
+        active.continue_from_written();
+        Ok(active)
     }
 
-    /// Counts an entry that was put into the write buffer, and makes its index rows.
-    pub(in crate::storage) fn note(
+    /// Its size with the write buffer, which is also the position of the next batch.
+    #[inline]
+    pub(in crate::storage) fn size(&self) -> u64 {
+        self.written.bytes + self.buffer.len() as u64
+    }
+
+    /// The largest timestamp, with the write buffer.
+    pub(in crate::storage) fn max_timestamp(&self) -> Option<i64> {
+        self.unwritten.max_timestamp.map(|max| max.timestamp)
+    }
+
+    /// The last time index entry, written or not.
+    pub(in crate::storage) fn last_time_entry(&self) -> Option<TimeRow> {
+        self.unwritten.last_time_entry
+    }
+
+    pub(in crate::storage) fn has_unwritten(&self) -> bool {
+        !self.buffer.is_empty() || !self.unwritten.time_entries.is_empty()
+    }
+
+    /// Indexes a batch that was put into the write buffer at this position of the segment.
+    pub(in crate::storage) fn index_batch(
         &mut self,
+        position: u64,
         last_offset: i64,
         max_timestamp: i64,
-        bytes: u32,
         interval: u32,
     ) {
-        // The roll rules keep both within 31 bits.
-        let relative = u32::try_from(last_offset - self.base).unwrap_or(u32::MAX);
-        let position = self.now.bytes;
-        if self
-            .now
-            .max_timestamp
-            .is_none_or(|max| max_timestamp > max.timestamp)
-        {
-            self.now.max_timestamp = Some(TimeRow {
-                timestamp: max_timestamp,
-                relative,
-            });
-        }
         if position == 0 {
-            self.now.first_timestamp = Some(max_timestamp);
+            self.first_timestamp = Some(max_timestamp);
         }
-        if self.index.wants(position, interval) {
-            let position = u32::try_from(position).unwrap_or(u32::MAX);
-            self.index.push(OffsetRow { relative, position });
-            self.now.offset_rows += 1;
-            self.note_time();
-        }
-        self.now.bytes += u64::from(bytes);
+        // The rules for rolls keep both within 31 bits.
+        let batch = OffsetRow {
+            relative: u32::try_from(last_offset - self.base).unwrap_or(u32::MAX),
+            position: u32::try_from(position).unwrap_or(u32::MAX),
+        };
+        self.unwritten.add(batch, max_timestamp, interval);
     }
 
-    /// Makes a time row for the largest timestamp, where it has none.
-    fn note_time(&mut self) {
-        if let Some(max) = self.now.max_timestamp
-            && self.time.last().is_none_or(|last| max.may_follow(&last))
-        {
-            self.time.push(max);
-            self.now.time_rows += 1;
-        }
+    /// The position from which a batch gets the next index entry; `None` before the first entry.
+    #[inline]
+    pub(in crate::storage) fn next_indexed_position(&self, interval: u32) -> Option<u64> {
+        let last = self.unwritten.last_offset_entry?;
+        Some(u64::from(last.position) + u64::from(interval).max(1))
     }
 
-    /// Opens the files that are at rest. They stay open while somebody holds what this gives: for work that cannot stop halfway because it finds no
-    /// descriptor.
+    /// Whether a batch with this last offset, timestamp and size needs a new segment.
+    pub(in crate::storage) fn must_roll_for(
+        &self,
+        offset: i64,
+        timestamp: i64,
+        bytes: u32,
+        config: &LogConfig,
+    ) -> bool {
+        let is_beyond_index = i32::try_from(offset - self.base).is_err();
+        if self.size() == 0 {
+            return offset != self.base && (self.must_roll || is_beyond_index);
+        }
+        let is_old = |first: i64| timestamp.saturating_sub(first) >= config.segment_ms_in_force();
+        self.is_full(config)
+            || self.size() + u64::from(bytes) > self.size_limit
+            || self.first_timestamp.is_some_and(is_old)
+            || is_beyond_index
+    }
+
+    /// Whether any further batch needs a new segment.
+    #[inline]
+    pub(in crate::storage) fn is_full(&self, config: &LogConfig) -> bool {
+        self.must_roll || !self.has_index_room(0) || self.layout != config.record_version
+    }
+
+    /// Whether more than `entries` fit into both indexes, apart from the time entry of a seal.
+    #[inline]
+    pub(in crate::storage) fn has_index_room(&self, entries: usize) -> bool {
+        self.unwritten.offset_entries.len().saturating_add(entries) < self.index.room()
+            && (self.unwritten.time_entries.len() + 1).saturating_add(entries) < self.time.room()
+    }
+
+    /// Writes the batches that the caller has taken from the write buffer, and then their index
+    /// entries. After an error, call [`Active::revert`].
+    pub(in crate::storage) fn write(&mut self, batches: &[u8]) -> io::Result<()> {
+        // If an index fails, `revert` needs the file open to truncate it. If it cannot be opened
+        // here, there is nothing to truncate.
+        let _log = self.log.get()?;
+        self.log.write_all_at(batches, self.written.bytes)?;
+        self.write_indexes()?;
+        self.written.bytes += batches.len() as u64;
+        Ok(())
+    }
+
+    fn write_indexes(&mut self) -> io::Result<()> {
+        let (unwritten, written) = (&mut self.unwritten, &mut self.written);
+        self.index.write(&unwritten.offset_entries)?;
+        self.time.write(&unwritten.time_entries)?;
+        written.offset_rows += self.index.commit(&mut unwritten.offset_entries);
+        written.time_rows += self.time.commit(&mut unwritten.time_entries);
+        written.first_timestamp = self.first_timestamp;
+        written.max_timestamp = unwritten.max_timestamp;
+        Ok(())
+    }
+
+    /// Completes the time index, and truncates both indexes to their entries. The write buffer is empty.
+    pub(in crate::storage) fn trim(&mut self) -> io::Result<()> {
+        self.unwritten.add_time_entry();
+        self.write_indexes()?;
+        self.index.trim()?;
+        self.time.trim()
+    }
+
+    /// [`Self::trim`] for a roll. Returns the checksum of the complete time index.
+    pub(in crate::storage) fn seal(&mut self) -> io::Result<u32> {
+        self.unwritten.add_time_entry();
+        self.write(&[])?;
+        let checksum = self.time.checksum();
+        self.trim().map(|()| checksum)
+    }
+
+    /// Opens any of the three files that was closed to save descriptors, for work that cannot stop
+    /// halfway. They stay open as long as the result lives.
     pub(in crate::storage) fn hold_open(&self) -> io::Result<[Rc<F::File>; 3]> {
         Ok([
             self.log.get()?,
@@ -186,42 +282,28 @@ impl<F: Fs> Active<F> {
         ])
     }
 
-    /// Writes entries and gathered rows; lookups see them.
-    pub(in crate::storage) fn write(&mut self, entries: &[u8]) -> io::Result<()> {
-        // Holds the log open until the index rows are written: if they fail, `revert` cuts it. Where it cannot be opened, there is nothing to cut.
-        let _log = self.log.get()?;
-        self.log.write_all_at(entries, self.written.bytes)?;
-        self.write_indexes()
-    }
-
-    fn write_indexes(&mut self) -> io::Result<()> {
-        self.index.write_pending()?;
-        self.time.write_pending()?;
-        self.index.commit();
-        self.time.commit();
-        self.written = self.now;
-        Ok(())
-    }
-
-    /// Goes back to what is written, and cuts what a failed write may have left behind it.
+    /// Returns to the last successful write, and truncates what a failed one may have left.
     pub(in crate::storage) fn revert(&mut self) -> io::Result<()> {
         let log = self.log.get_open();
-        // If an index has no room for more rows after this, the next append rolls.
-        let _ = self.index.take_back();
-        let _ = self.time.take_back();
+        // If an index has no room for more entries after this, the next append rolls.
+        if !self.unwritten.offset_entries.is_empty() {
+            let _ = self.index.discard_uncommitted();
+        }
+        if !self.unwritten.time_entries.is_empty() {
+            let _ = self.time.discard_uncommitted();
+        }
         self.match_indexes();
-        self.now = self.written;
         if let Some(log) = log
             && log.len()? > self.written.bytes
         {
             self.log.set_len(self.written.bytes)?;
-            // A power cut may undo the cut, and the rubbish would stand behind durable records.
+            // A power cut could undo the truncation, and leave garbage after durable records.
             self.log.sync_data()?;
         }
         Ok(())
     }
 
-    /// Goes back to an earlier extent, after entries behind it were written or the indexes were trimmed.
+    /// Returns to an earlier extent, after later batches were written or the indexes were trimmed.
     pub(in crate::storage) fn cut_back(
         &mut self,
         extent: Extent,
@@ -229,129 +311,57 @@ impl<F: Fs> Active<F> {
     ) -> io::Result<()> {
         self.written = extent;
         let cut = self.log.get().and_then(|_log| self.revert());
-        let rows = (extent.offset_rows, extent.time_rows);
+        let counts = (extent.offset_rows, extent.time_rows);
         self.writeback_from = self.writeback_from.min(extent.bytes);
-        cut.and(self.activate_indexes(rows, config))
+        cut.and(self.activate_indexes(counts, config))
     }
 
-    /// Has lookups scan until [`Active::map_indexes`].
+    /// Has lookups scan until [`Active::map_indexes`]. Nothing may wait to be written.
     pub(in crate::storage) fn unmap_indexes(&mut self) {
         self.index.unmap();
         self.time.unmap();
+        self.continue_from_written();
     }
 
-    /// Takes up the indexes again, after their files were written anew with so many rows of offsets and of times, or fewer where that failed.
+    /// Maps the indexes again, after their files were rebuilt with so many offset and time entries,
+    /// or with fewer if that failed.
     pub(in crate::storage) fn map_indexes(
         &mut self,
-        rows: (usize, usize),
+        counts: (usize, usize),
         config: &LogConfig,
     ) -> io::Result<()> {
-        let mapped = self.activate_indexes(rows, config);
-        self.now.offset_rows = self.index.len();
-        self.now.time_rows = self.time.len();
-        self.written = self.now;
+        let mapped = self.activate_indexes(counts, config);
+        self.written.offset_rows = self.index.len();
+        self.written.time_rows = self.time.len();
         mapped
     }
 
     fn activate_indexes(
         &mut self,
-        (offset_rows, time_rows): (usize, usize),
+        (offset_entries, time_entries): (usize, usize),
         config: &LogConfig,
     ) -> io::Result<()> {
         let capacity = config.segment_index_bytes;
-        let offsets = self.index.activate(offset_rows, capacity);
-        let times = self.time.activate(time_rows, capacity);
+        let offsets = self.index.activate(offset_entries, capacity);
+        let times = self.time.activate(time_entries, capacity);
         self.match_indexes();
         offsets.and(times)
     }
 
-    /// Gives up both indexes where one could not be had: behind the last offset row, lookups expect all that is later than the last time row.
+    /// Gives up both indexes if only one could be mapped. A lookup by time relies on both: it expects
+    /// anything later than the last time entry after the last offset entry.
     fn match_indexes(&mut self) {
         if self.index.last().is_some() != self.time.last().is_some() {
             self.unmap_indexes();
             self.must_roll = true;
         }
+        self.continue_from_written();
     }
 
-    /// Writes the last time row and cuts the index files to their rows. Everything is written before.
-    pub(in crate::storage) fn trim(&mut self) -> io::Result<()> {
-        self.note_time();
-        self.write_indexes()?;
-        self.index.trim()?;
-        self.time.trim()
-    }
-
-    /// [`Self::trim`] for a roll. Returns the checksum of the complete time index.
-    pub(in crate::storage) fn seal(&mut self) -> io::Result<u32> {
-        self.note_time();
-        self.write(&[])?;
-        let checksum = self.time.checksum();
-        self.trim().map(|()| checksum)
-    }
-
-    /// Whether an entry has to go into a new segment.
-    pub(in crate::storage) fn must_roll_for(
-        &self,
-        offset: i64,
-        timestamp: i64,
-        bytes: u32,
-        config: &LogConfig,
-    ) -> bool {
-        if self.now.bytes == 0 {
-            return offset != self.base && (self.must_roll || self.is_beyond_range(offset));
-        }
-        let is_old = |first: i64| timestamp.saturating_sub(first) >= config.segment_ms_in_force();
-        self.is_ending(config)
-            || self.now.bytes + u64::from(bytes) > self.size_limit
-            || self.now.first_timestamp.is_some_and(is_old)
-            || self.is_beyond_range(offset)
-    }
-
-    /// Whether any further entry needs a new segment.
-    #[inline]
-    fn is_ending(&self, config: &LogConfig) -> bool {
-        self.must_roll
-            || self.index.is_full(0)
-            || self.time.is_full(1)
-            || self.layout != config.record_version
-    }
-
-    /// Returns a distance in bytes: of the entries that begin within it, only the first may need an index row.
-    pub(in crate::storage) fn bytes_without_row(&self, interval: u32) -> u64 {
-        let interval = u64::from(interval).max(1);
-        let since = self.index.last().map_or(interval, |last| {
-            self.now.bytes.saturating_sub(u64::from(last.position))
-        });
-        match interval.saturating_sub(since) {
-            0 => interval,
-            left => left,
-        }
-    }
-
-    /// How far entries with the last one's timestamp may go without a row and without a roll; `None` where the very next one may need
-    /// either, and in layout 3, where records are gathered.
-    #[inline]
-    pub(in crate::storage) fn window(&self, config: &LogConfig) -> Option<Window> {
-        let is_ending = self.is_ending(config) || self.layout == Layout::V3;
-        let last = self.index.last().filter(|_| !is_ending)?;
-        Some(Window {
-            row_due: u64::from(last.position) + u64::from(config.index_interval_bytes).max(1),
-            end: self.size_limit,
-            offset_max: self
-                .base
-                .saturating_add(i64::from(i32::MAX))
-                .min(i64::MAX - 1),
-        })
-    }
-
-    fn is_beyond_range(&self, offset: i64) -> bool {
-        i32::try_from(offset - self.base).is_err()
-    }
-
-    /// Whether so many rows more fit into both indexes, and the last time row behind them.
-    pub(in crate::storage) fn has_room_for_rows(&self, rows: u64) -> bool {
-        usize::try_from(rows).is_ok_and(|rows| {
-            !self.index.is_full(rows) && !self.time.is_full(rows.saturating_add(1))
-        })
+    /// Forgets the index entries and timestamps of batches that were not written.
+    fn continue_from_written(&mut self) {
+        self.unwritten = IndexBuilder::after(self.index.last(), self.time.last());
+        self.unwritten.max_timestamp = self.written.max_timestamp;
+        self.first_timestamp = self.written.first_timestamp;
     }
 }

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | what readers see | `reader.rs` (`Segment`), `offset_lookup.rs`, `range.rs`, `time_lookup.rs` |
 //! | appends | `active.rs` |
-//! | the indexes | `index_builder.rs`, `sparse_index.rs`, `offset_index.rs`, `time_index.rs` |
+//! | the indexes | `index_builder.rs`, `index_rows.rs`, `sparse_index.rs`, `offset_index.rs`, `time_index.rs` |
 //! | scanning, also past damage | `walk/`, `window.rs` |
 //! | which files are open | `sealed.rs`, `open_files.rs` |
 //! | what compaction and repair write | `output.rs` |
@@ -19,6 +19,7 @@
 #![forbid(unsafe_code)]
 
 pub(super) mod active;
+pub(super) mod index_builder;
 pub(super) mod index_rows;
 pub(crate) mod log_end;
 pub(super) mod offset_index;

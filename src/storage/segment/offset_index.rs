@@ -63,13 +63,6 @@ impl<F: Fs> OffsetIndex<F> {
         let (count, _) = self.partition_point(|entry| u64::from(entry.position) <= position);
         count
     }
-
-    /// Whether an entry that starts at `position` gets a row: the first does, and then one that starts `interval` bytes or more past
-    /// the last row.
-    pub(in crate::storage) fn wants(&self, position: u64, interval: u32) -> bool {
-        self.last()
-            .is_none_or(|last| position - u64::from(last.position) >= u64::from(interval).max(1))
-    }
 }
 
 /// Rows that a walk through damage can ask; garbage rows are among what it expects.

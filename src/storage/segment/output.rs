@@ -9,7 +9,8 @@ use std::rc::Rc;
 use crate::format::EntryHead;
 use crate::fs::{File, Fs, OpenMode};
 
-use super::index_rows::{RowBuilder, write_rows};
+use super::index_builder::IndexBuilder;
+use super::index_rows::write_rows;
 use crate::storage::Error;
 use crate::storage::names::segment_file;
 
@@ -28,7 +29,7 @@ pub(in crate::storage) struct Output<F: Fs> {
     /// Up to here the disk has it.
     pub(in crate::storage) on_disk: u64,
     buffer: Vec<u8>,
-    pub(in crate::storage) rows: RowBuilder,
+    pub(in crate::storage) rows: IndexBuilder,
 }
 
 impl<F: Fs> Output<F> {
@@ -43,7 +44,7 @@ impl<F: Fs> Output<F> {
             writeback_from: 0,
             on_disk: 0,
             buffer: Vec::with_capacity(OUTPUT_BUFFER_BYTES),
-            rows: RowBuilder::default(),
+            rows: IndexBuilder::default(),
         })
     }
 
@@ -54,7 +55,8 @@ impl<F: Fs> Output<F> {
     /// Makes the index rows of an entry that starts `ahead` bytes behind the entries pushed so far.
     pub(in crate::storage) fn note(&mut self, ahead: usize, head: &EntryHead, interval: u32) {
         let position = self.bytes() + ahead as u64;
-        self.rows.note(self.base, position, head, interval, false);
+        self.rows
+            .add_stored(self.base, position, head, interval, false);
     }
 
     /// Appends encoded entries.
@@ -89,12 +91,12 @@ pub(in crate::storage) fn make_durable<F: Fs>(
     fs: &F,
     dir: &Path,
     base: i64,
-    rows: &RowBuilder,
+    rows: &IndexBuilder,
 ) -> Result<(), Error> {
     let path = |suffix: &str| segment_file(dir, base, &format!("{suffix}.cleaned"));
-    write_rows(fs, &path("index"), &rows.offset_rows)
+    write_rows(fs, &path("index"), &rows.offset_entries)
         .map_err(Error::io("write", &path("index")))?;
-    write_rows(fs, &path("timeindex"), &rows.time_rows)
+    write_rows(fs, &path("timeindex"), &rows.time_entries)
         .map_err(Error::io("write", &path("timeindex")))?;
     fs.sync_dir(dir).map_err(Error::io("fsync", dir))
 }

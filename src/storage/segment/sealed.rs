@@ -65,8 +65,8 @@ impl<F: Fs> SealedFiles<F> {
         let path = |suffix| segment_file(name.dir, name.base, suffix);
         let files = Self {
             log: Rc::new(fs.open(&path("log"), OpenMode::Read)?),
-            index: SparseIndex::empty(&path("index")),
-            time: SparseIndex::empty(&path("timeindex")),
+            index: SparseIndex::empty(),
+            time: SparseIndex::empty(),
             layout: Layout::V2,
         };
         files.with_layout(name)

@@ -1,7 +1,7 @@
 //! A file of rows of one size, sparse over a log, that rise: what the offset index and the time index share.
 //!
-//! An active index is preallocated (a hole, not blocks) to its capacity and mapped read-only once; rows are gathered by
-//! [`SparseIndex::push`] and written with one pwrite, since a store into a sparse mapping on a full disk is a signal and not
+//! An active index is preallocated (a hole, not blocks) to its capacity and mapped read-only once; new rows are
+//! written by [`SparseIndex::write`] with one pwrite, since a store into a sparse mapping on a full disk is a signal and not
 //! an error. Lookups read the mapping. A sealed index is as long as its rows and has no open file behind its mapping.
 
 #![forbid(unsafe_code)]
@@ -33,7 +33,6 @@ pub trait Row: Copy + std::fmt::Debug + Default + PartialEq {
 /// An index file, for lookups or for more rows.
 #[derive(Debug)]
 pub(in crate::storage) struct SparseIndex<F: Fs, R: Row> {
-    path: Rc<Path>,
     /// The file, while it may be written.
     file: Option<SegmentFile<F>>,
     map: Option<<F::File as File>::Map>,
@@ -43,10 +42,9 @@ pub(in crate::storage) struct SparseIndex<F: Fs, R: Row> {
     rows: usize,
     /// Rows that fit.
     capacity: usize,
-    /// The last row, gathered ones included.
     last: Option<R>,
-    /// Gathered rows, encoded.
-    pending: Vec<u8>,
+    /// Memory for encoding the rows of a write.
+    encoded: Vec<u8>,
 }
 
 impl<F: Fs, R: Row> SparseIndex<F, R> {
@@ -61,7 +59,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         let path = Rc::from(path);
         let opened = SegmentFile::open(files, &path, OpenMode::CreateOrKeep, Content::Index);
         let opened = opened.and_then(|file| {
-            let mut index = Self::empty(&path);
+            let mut index = Self::empty();
             index.file = Some(file);
             index.activate(rows, capacity_bytes)?;
             Ok(index)
@@ -74,7 +72,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
 
     /// Opens the first `rows` rows of an index that cannot be written to; fewer, where the file has fewer.
     fn open_rows(files: &Rc<OpenFiles<F>>, path: &Rc<Path>, rows: usize) -> io::Result<Self> {
-        let mut index = Self::empty(path);
+        let mut index = Self::empty();
         let file = match SegmentFile::open(files, path, OpenMode::Read, Content::Index) {
             Err(error) if is_no_file(&error) => return Ok(index),
             file => file?.get()?,
@@ -94,9 +92,9 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         file.read_at(&mut last, last_at)?;
         if last_at > 0 && last.iter().all(|byte| *byte == 0) {
             // Unused room, and maybe a hole: never to be mapped.
-            return Ok((Self::empty(path), true));
+            return Ok((Self::empty(), true));
         }
-        let mut index = Self::empty(path);
+        let mut index = Self::empty();
         index.map_rows(&file, len)?;
         Ok((index, len % R::BYTES as u64 != 0))
     }
@@ -115,7 +113,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
     pub(in crate::storage) fn open_unsure(fs: &F, path: &Path) -> io::Result<Self> {
         let file = fs.open(path, OpenMode::Read)?;
         let rows = usize::try_from(file.data_end()?).unwrap_or(usize::MAX) / R::BYTES;
-        let mut index = Self::empty(path);
+        let mut index = Self::empty();
         index.rows = rows;
         index.capacity = rows;
         index.chunks = Some(Chunks {
@@ -126,16 +124,15 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
     }
 
     /// An index without a row and without a file.
-    pub(in crate::storage) fn empty(path: &Path) -> Self {
+    pub(in crate::storage) fn empty() -> Self {
         Self {
-            path: Rc::from(path),
             file: None,
             map: None,
             chunks: None,
             rows: 0,
             capacity: 0,
             last: None,
-            pending: Vec::new(),
+            encoded: Vec::new(),
         }
     }
 
@@ -146,7 +143,6 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         rows: usize,
         capacity_bytes: u32,
     ) -> io::Result<()> {
-        self.pending.clear();
         self.last = self.last_written();
         let Some(file) = &self.file else {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
@@ -194,11 +190,6 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         self.last = None;
     }
 
-    /// The file's path.
-    pub(in crate::storage) fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Rows that lookups see.
     pub(in crate::storage) fn len(&self) -> usize {
         self.rows
@@ -226,47 +217,42 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         crc32c::crc32c(&encode(self.rows, self.iter()))
     }
 
-    /// The last row, gathered ones included.
+    /// The last row.
     pub(in crate::storage) fn last(&self) -> Option<R> {
         self.last
     }
 
-    /// Whether fewer than `reserve` + 1 rows fit behind what is there.
-    pub(in crate::storage) fn is_full(&self, reserve: usize) -> bool {
-        self.rows + self.pending.len() / R::BYTES + reserve >= self.capacity
+    /// How many more rows fit.
+    #[inline]
+    pub(in crate::storage) fn room(&self) -> usize {
+        self.capacity.saturating_sub(self.rows)
     }
 
-    /// Gathers a row. The caller has asked [`SparseIndex::is_full`].
-    pub(in crate::storage) fn push(&mut self, row: R) {
-        debug_assert!(
-            self.last.is_none_or(|last| row.may_follow(&last)),
-            "{row:?}"
-        );
-        row.encode(&mut self.pending);
-        self.last = Some(row);
-    }
-
-    /// Writes the gathered rows; lookups see them after [`SparseIndex::commit`].
-    pub(in crate::storage) fn write_pending(&self) -> io::Result<()> {
-        match &self.file {
-            Some(file) if !self.pending.is_empty() => {
-                file.write_all_at(&self.pending, (self.rows * R::BYTES) as u64)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Shows lookups what [`SparseIndex::write_pending`] wrote.
-    pub(in crate::storage) fn commit(&mut self) {
-        self.rows += self.pending.len() / R::BYTES;
-        self.pending.clear();
-    }
-
-    /// Forgets the gathered rows, and takes those out of the file that [`SparseIndex::write_pending`] may have put there.
-    pub(in crate::storage) fn take_back(&mut self) -> io::Result<()> {
-        if self.pending.is_empty() {
+    /// Writes rows after the last one. Lookups see them after [`SparseIndex::commit`].
+    #[inline]
+    pub(in crate::storage) fn write(&mut self, rows: &[R]) -> io::Result<()> {
+        let Some(file) = self.file.as_ref().filter(|_| !rows.is_empty()) else {
             return Ok(());
+        };
+        self.encoded.clear();
+        for row in rows {
+            row.encode(&mut self.encoded);
         }
+        file.write_all_at(&self.encoded, (self.rows * R::BYTES) as u64)
+    }
+
+    /// Takes the rows of the last write, and shows them to lookups. Returns their number.
+    #[inline]
+    pub(in crate::storage) fn commit(&mut self, rows: &mut Vec<R>) -> usize {
+        let count = rows.len();
+        self.rows += count;
+        self.last = rows.pop().or(self.last);
+        rows.clear();
+        count
+    }
+
+    /// Removes the rows that a write without a commit may have left in the file.
+    pub(in crate::storage) fn discard_uncommitted(&mut self) -> io::Result<()> {
         let capacity = u32::try_from(self.capacity * R::BYTES).unwrap_or(u32::MAX);
         self.activate(self.rows, capacity)
     }
@@ -415,14 +401,13 @@ mod tests {
         let files = OpenFiles::alone(MemFs::new());
         let path = Path::new("/i.index");
         let mut index = SparseIndex::open_active(&files, path, 0, 8 * 4096).expect("open");
-        for n in 0..u32::try_from(rows).expect("small") {
-            index.push(OffsetRow {
-                relative: 3 * n + 2,
-                position: 10 * n,
-            });
-        }
-        index.write_pending().expect("write");
-        index.commit();
+        let row = |n| OffsetRow {
+            relative: 3 * n + 2,
+            position: 10 * n,
+        };
+        let mut rows: Vec<_> = (0..u32::try_from(rows).expect("small")).map(row).collect();
+        index.write(&rows).expect("write");
+        index.commit(&mut rows);
         index
     }
 
@@ -446,18 +431,15 @@ mod tests {
     }
 
     #[test]
-    fn gathered_rows_are_seen_after_the_commit_and_gone_after_a_drop() {
+    fn a_write_without_a_commit_is_unseen_and_can_be_discarded() {
         let mut index = index_of(2);
-        index.push(OffsetRow {
+        let row = OffsetRow {
             relative: 100,
             position: 100,
-        });
-        assert_eq!(
-            (index.len(), index.last().map(|r| r.relative)),
-            (2, Some(100))
-        );
-        index.write_pending().expect("write");
-        index.take_back().expect("take back");
+        };
+        index.write(&[row]).expect("write");
+        assert_eq!(index.len(), 2);
+        index.discard_uncommitted().expect("discard");
         assert_eq!(index.get(2), None);
         let file = index.file.as_ref().expect("active").get().expect("open");
         let mut row = [1; OffsetRow::BYTES];
@@ -480,13 +462,6 @@ mod tests {
             (3, Some(8))
         );
         assert_eq!(index.get(3), None);
-        for n in 3..10 {
-            assert!(!index.is_full(0));
-            index.push(OffsetRow {
-                relative: 100 + n,
-                position: 100 + n,
-            });
-        }
-        assert!(index.is_full(0));
+        assert_eq!(index.room(), 7);
     }
 }

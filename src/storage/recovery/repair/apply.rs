@@ -14,9 +14,8 @@ use crate::storage::data_dir::cleaned::Cleaned;
 use crate::storage::data_dir::torn::{copy, create_beside};
 use crate::storage::data_dir::{remove_if_there, replace};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
-use crate::storage::segment::index_rows::{
-    RowBuilder, SCAN_CHUNK_BYTES, read_rows, sealed_indexes,
-};
+use crate::storage::segment::index_builder::IndexBuilder;
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows, sealed_indexes};
 use crate::storage::segment::output::{Output, make_durable};
 use crate::storage::segment::walk::{Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -178,7 +177,7 @@ fn write_intact<F: Fs>(
     dir: &Path,
     segment: &SegmentPlan,
     quarantined: &mut Vec<PathBuf>,
-) -> io::Result<RowBuilder> {
+) -> io::Result<IndexBuilder> {
     let base = segment.base;
     let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
@@ -237,6 +236,6 @@ fn write_intact<F: Fs>(
     output.write()?;
     // Failed writes are reported on this handle.
     output.log.sync_data()?;
-    output.rows.note_time();
+    output.rows.add_time_entry();
     Ok(output.rows)
 }
