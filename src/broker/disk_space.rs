@@ -122,7 +122,9 @@ impl<F: Fs> Store<F> {
         let trim = |kept: u64, before: &str, effect: &str| {
             // The command counts back from the first open transaction.
             let start = |log: &Log<F>| log.last_stable_offset().saturating_sub_unsigned(kept);
-            let freed: u64 = logs().map(|log| log.bytes_freed_by_trim(start(log))).sum();
+            let freed: u64 = logs()
+                .map(|log| log.retention().bytes_freed_by_trim(start(log)))
+                .sum();
             let words = format!("mini-broker topics trim --before {before} --dry-run");
             let command = shell_command(&words, topic.name.as_bytes());
             (freed > bytes / USEFUL_TRIM_DIVISOR).then(|| {

@@ -147,7 +147,7 @@ impl<F: Fs> Store<F> {
         let restored = self.context.restored.borrow();
         let held = restored.as_ref()?.held.keys().filter_map(|name| {
             let log = self.log(self.partition_key(name, 0)?)?;
-            Some((name.as_str(), log.hold_left_ms(now.wall_ms)?))
+            Some((name.as_str(), log.retention().hold_left_ms(now.wall_ms)?))
         });
         let (mut names, left_ms): (Vec<_>, Vec<_>) = held.unzip();
         let minutes = left_ms.first()?.unsigned_abs().div_ceil(60_000);

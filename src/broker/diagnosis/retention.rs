@@ -65,7 +65,9 @@ impl<F: Fs> Broker<F> {
         let is_gaining = is_running && consumed > produced;
         risk.near_limit = backlogs.iter().find_map(|&backlog| {
             let log = self.store.log(backlog.key)?;
-            let limit = log.nearly_reached_limit(backlog.offset, self.turn_ms())?;
+            let limit = log
+                .retention()
+                .nearly_reached_limit(backlog.offset, self.turn_ms())?;
             let is_safe = is_gaining && !self.expires_unread(backlog, consumed, now);
             (!is_safe).then_some((backlog, limit))
         });
@@ -102,7 +104,9 @@ impl<F: Fs> Broker<F> {
     /// waits for its turn is assumed to get the rate of the whole group.
     fn expires_unread(&self, backlog: Backlog, group_rate: u64, now: Duration) -> bool {
         let log = self.store.log(backlog.key);
-        let Some((end, expiry_ms)) = log.and_then(|it| it.segment_expiry(backlog.offset)) else {
+        let Some((end, expiry_ms)) =
+            log.and_then(|it| it.retention().segment_expiry(backlog.offset))
+        else {
             return false;
         };
         let left = Duration::from_millis(distance(self.turn_ms(), expiry_ms))
@@ -117,7 +121,7 @@ impl<F: Fs> Broker<F> {
     /// `None` if the total limit does not delete from the topic.
     fn arrival_ms(&self, Backlog { key, offset, .. }: Backlog) -> Option<i64> {
         let (log, topic) = (self.store.log(key)?, self.store.topic_of(key)?);
-        (!self.store.is_exempt(topic)).then(|| log.arrival_ms_of(offset))
+        (!self.store.is_exempt(topic)).then(|| log.retention().arrival_ms_of(offset))
     }
 
     pub(in crate::broker) fn group_retention_warning(&self) -> Option<String> {
@@ -153,7 +157,9 @@ impl<F: Fs> Broker<F> {
             .filter(|it| it.jobs.is_none() && it.committed.is_some() && evidence.unread(it) > 1);
         lagging.find_map(|partition| {
             let (log, offset) = (self.store.log(partition.key)?, partition.next);
-            let limit = log.nearly_reached_limit(offset, self.turn_ms())?;
+            let limit = log
+                .retention()
+                .nearly_reached_limit(offset, self.turn_ms())?;
             Some(format!(
                 "The unread records of {partition} from offset {offset} on are close to {limit}. \
                  Retention deletes them whether or not the group has read them."

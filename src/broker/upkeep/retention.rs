@@ -189,7 +189,7 @@ impl<F: Fs> Store<F> {
             if rules == Rules::All
                 && self
                     .log(key)
-                    .is_some_and(|it| it.keeps_backlog(now.wall_ms))
+                    .is_some_and(|it| it.retention().keeps_backlog(now.wall_ms))
             {
                 self.retention.room.backlogs.insert(key);
             }

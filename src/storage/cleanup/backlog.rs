@@ -3,7 +3,7 @@
 //! An automatic segment ages from the newest record within `segment.bytes` after it, but at most
 //! from its own last append, and from `segment.ms` after its own newest record.
 
-use super::retention::{SegmentFacts, due};
+use super::rules::{Retention, SegmentFacts, due};
 use crate::fs::Fs;
 use crate::storage::{Log, LogConfig};
 
@@ -31,28 +31,11 @@ pub(super) fn with_backlog_time(
     segment
 }
 
-impl<F: Fs> Log<F> {
+impl<F: Fs> Retention<'_, F> {
     fn may_keep_backlog(&self) -> bool {
         self.config.has_automatic_segments
             && self.config.retention_ms >= 0
             && !self.context.is_space_short.get()
-    }
-
-    /// Applies [`with_backlog_time`], and reads the time indexes that it needs.
-    pub(super) fn load_backlog_time(&mut self, segment: SegmentFacts) -> SegmentFacts {
-        if !self.may_keep_backlog() {
-            return segment;
-        }
-        let (config, mut base) = (self.config, segment.base);
-        let later = std::iter::from_fn(|| {
-            base = self.segments.next_base(base)?;
-            if base != self.segments.active.base {
-                // An unreadable segment counts from its last append, and stops no deletion.
-                drop(self.largest_timestamp(base));
-            }
-            Some(self.known_facts(base))
-        });
-        with_backlog_time(segment, later, &config)
     }
 
     /// Applies [`with_backlog_time`] without reading the disk.
@@ -63,7 +46,7 @@ impl<F: Fs> Log<F> {
         let bases = std::iter::successors(self.segments.next_base(segment.base), |&it| {
             self.segments.next_base(it)
         });
-        with_backlog_time(segment, bases.map(|it| self.known_facts(it)), &self.config)
+        with_backlog_time(segment, bases.map(|it| self.known_facts(it)), self.config)
     }
 
     /// After a retention check: whether the first segment would have gone without newer records.
@@ -71,7 +54,26 @@ impl<F: Fs> Log<F> {
         let first = self.known_facts(self.segments.first_base());
         self.may_keep_backlog()
             && !self.segments.sealed().is_empty()
-            && due(&first, self.bytes(), self.earliest, &self.config, now_ms).is_some()
+            && due(&first, self.bytes, self.log_start, self.config, now_ms).is_some()
+    }
+}
+
+impl<F: Fs> Log<F> {
+    /// Applies [`with_backlog_time`], and reads the time indexes that it needs.
+    pub(super) fn load_backlog_time(&mut self, segment: SegmentFacts) -> SegmentFacts {
+        if !self.retention().may_keep_backlog() {
+            return segment;
+        }
+        let (config, mut base) = (self.config, segment.base);
+        let later = std::iter::from_fn(|| {
+            base = self.segments.next_base(base)?;
+            if base != self.segments.active.base {
+                // An unreadable segment counts from its last append, and stops no deletion.
+                drop(self.largest_timestamp(base));
+            }
+            Some(self.retention().known_facts(base))
+        });
+        with_backlog_time(segment, later, &config)
     }
 }
 

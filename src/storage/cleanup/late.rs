@@ -1,6 +1,6 @@
 //! Late records: those whose timestamps are already older than `retention.ms` when they arrive.
 
-use super::retention::SegmentFacts;
+use super::rules::{Retention, SegmentFacts};
 use crate::api::counted;
 use crate::fs::Fs;
 use crate::record::is_in_1970;
@@ -11,7 +11,7 @@ use crate::storage::log::late::LateDeletion;
 /// A deletion of late records is reported for this long.
 const REPORTED_MS: i64 = 24 * 3_600_000;
 
-impl<F: Fs> Log<F> {
+impl<F: Fs> Retention<'_, F> {
     /// Whether the active segment is late, or retention recently deleted a late segment and would do so again.
     pub(crate) fn loses_late_records(&self, now_ms: i64) -> bool {
         let was_lost = self.late.deletion.is_some_and(|deletion| {
@@ -36,7 +36,7 @@ impl<F: Fs> Log<F> {
 
     /// The retention time plus the age of the oldest known records, stored or lost on arrival.
     pub(crate) fn backfill_retention_ms(&self, now_ms: i64) -> i64 {
-        let oldest = self.known_facts(self.segments.floor(self.earliest));
+        let oldest = self.known_facts(self.segments.floor(self.log_start));
         let first_active = self.roll_base_ms().filter(|ms| *ms > 0);
         let stored = [oldest.time(), first_active].into_iter().flatten();
         let ages = stored.map(|ms| now_ms.saturating_sub(ms));
@@ -45,13 +45,23 @@ impl<F: Fs> Log<F> {
         age_ms.saturating_add(self.config.retention_ms.max(1))
     }
 
+    /// The age of a segment at its last append, if that exceeds the retention time both then and now.
+    fn late_arrival_age_ms(&self, facts: &SegmentFacts) -> Option<i64> {
+        let age_ms = facts.last_append_ms?.saturating_sub(facts.time()?);
+        let was_late =
+            facts.next_base > self.late.lowered_at_offset || age_ms > self.late.earlier_limit_ms;
+        (was_late && age_ms > self.config.age_limit_ms()).then_some(age_ms)
+    }
+}
+
+impl<F: Fs> Log<F> {
     /// Logs and remembers the deletion of an expired segment, if it was late.
     pub(super) fn note_late_deletion(&mut self, facts: &SegmentFacts) {
-        let Some(arrival_age_ms) = self.late_arrival_age_ms(facts) else {
+        let Some(arrival_age_ms) = self.retention().late_arrival_age_ms(facts) else {
             return;
         };
         self.late.deletion = Some(LateDeletion {
-            at_ms: self.last_known_ms(),
+            at_ms: self.retention().last_known_ms(),
             arrival_age_ms,
             is_in_1970: facts.time().is_some_and(is_in_1970),
         });
@@ -62,13 +72,5 @@ impl<F: Fs> Log<F> {
             counted(facts.next_base.saturating_sub(facts.base), "record"),
             self.config.retention_ms
         );
-    }
-
-    /// The age of a segment at its last append, if that exceeds the retention time both then and now.
-    fn late_arrival_age_ms(&self, facts: &SegmentFacts) -> Option<i64> {
-        let age_ms = facts.last_append_ms?.saturating_sub(facts.time()?);
-        let was_late =
-            facts.next_base > self.late.lowered_at_offset || age_ms > self.late.earlier_limit_ms;
-        (was_late && age_ms > self.config.age_limit_ms()).then_some(age_ms)
     }
 }

@@ -66,7 +66,7 @@ impl<F: Fs> Log<F> {
         } else if self.last_stable_offset() < facts.next_base.min(self.high_watermark()) {
             Some("its segment has an open transaction")
         } else {
-            let hold = self.hold_left_ms(now_ms);
+            let hold = self.retention().hold_left_ms(now_ms);
             hold.map(|_| "retention by time is on hold after a restore")
         };
         let bytes = self
@@ -78,18 +78,13 @@ impl<F: Fs> Log<F> {
             partition: self.partition,
             since_ms,
             is_merged,
-            expiry_ms: self.expiry(&facts),
+            expiry_ms: self.retention().expiry(&facts),
             roll_ms: is_active.then(|| since_ms.saturating_add(open_ms)),
             roll_bytes: self.segments.active.size_limit,
-            due: self.why_due_at_size(&facts, bytes, now_ms),
+            due: self.retention().why_due_at_size(&facts, bytes, now_ms),
             obstacle,
             newer_bytes: bytes.saturating_sub(facts.bytes),
         }))
-    }
-
-    /// The timestamp from which `segment.ms` counts: that of the active segment's first entry.
-    pub(crate) fn roll_base_ms(&self) -> Option<i64> {
-        self.segments.active.first_timestamp
     }
 
     /// When and why the log start last moved, if it has since the log was opened.

@@ -1,8 +1,7 @@
 //! How close a record is to its deletion, judged without reading the disk.
 
-use super::retention::SegmentFacts;
+use super::rules::Retention;
 use crate::fs::Fs;
-use crate::storage::log::Log;
 
 /// A record is near its deletion when less than this fraction of a retention limit is left.
 const MARGIN_DIVISOR: u64 = 5;
@@ -11,7 +10,7 @@ pub(crate) fn is_near_limit(used: u64, limit: u64) -> bool {
     used >= limit - limit / MARGIN_DIVISOR
 }
 
-impl<F: Fs> Log<F> {
+impl<F: Fs> Retention<'_, F> {
     /// The topic setting that will soon delete the record at `offset`, if any.
     pub(crate) fn nearly_reached_limit(&self, offset: i64, now_ms: i64) -> Option<&'static str> {
         if self.config.keeps_all || !self.config.cleanup.deletes() {
@@ -50,19 +49,5 @@ impl<F: Fs> Log<F> {
             .take_while(|segment| segment.arrival_ms() < arrival_ms)
             .map(|segment| segment.bytes)
             .sum()
-    }
-
-    /// A sealed segment whose time index has not been read yet counts from its last append.
-    pub(super) fn known_facts(&self, base: i64) -> SegmentFacts {
-        let Some(sealed) = self.segments.sealed().get(&base) else {
-            return self.active_facts();
-        };
-        SegmentFacts {
-            base,
-            next_base: self.segments.sealed_end(base),
-            bytes: sealed.bytes,
-            largest_timestamp: sealed.known.largest_timestamp,
-            last_append_ms: self.segments.append_times().get(base),
-        }
     }
 }

@@ -1,4 +1,15 @@
-//! What `cleanup.policy` asks for: retention takes old segments out, compaction keeps the last record of each key.
+//! What `cleanup.policy` asks for: retention deletes old segments, and compaction keeps the last
+//! record of each key. The broker calls both in slices.
+//!
+//! Read the files in this order:
+//!
+//! | Subject | Files |
+//! |---|---|
+//! | which segments retention deletes | `rules.rs`, `backlog.rs`, `permanent.rs` |
+//! | deleting them | `retention.rs` |
+//! | which log needs compaction | `dirtiness.rs` |
+//! | a round of compaction | `compaction.rs`, `offset_map.rs`, `copy.rs`, `chunk.rs`, `batches.rs`, `progress.rs` |
+//! | previews and warnings | `forecast.rs`, `preview.rs`, `margin.rs`, `late.rs`, `overrun.rs`, `lifetime.rs` |
 
 #![forbid(unsafe_code)]
 
@@ -9,7 +20,6 @@ pub mod compaction;
 pub(super) mod copy;
 pub(super) mod dirtiness;
 pub mod forecast;
-mod hold;
 mod late;
 pub(crate) mod lifetime;
 pub(crate) mod margin;
@@ -19,3 +29,4 @@ pub(crate) mod permanent;
 pub(crate) mod preview;
 pub(super) mod progress;
 pub mod retention;
+mod rules;

@@ -49,7 +49,11 @@ impl<F: Fs> Log<F> {
             let records = after_compaction.map_or(offsets, |count| offsets.min(*count));
             losses.records += records;
             // A segment that stays keeps all later ones.
-            is_due = is_due && self.why_due_at_size(&facts, bytes, now_ms).is_some();
+            is_due = is_due
+                && self
+                    .retention()
+                    .why_due_at_size(&facts, bytes, now_ms)
+                    .is_some();
             if is_due {
                 bytes = bytes.saturating_sub(facts.bytes);
                 if self.is_read_only()
@@ -60,7 +64,7 @@ impl<F: Fs> Log<F> {
                     losses.due += records;
                 }
             } else if records > 0 {
-                expiry_ms = expiry_ms.max(self.expiry(&facts));
+                expiry_ms = expiry_ms.max(self.retention().expiry(&facts));
                 if let Some(at) = expiry_ms {
                     let (first, last) = losses.expiry_ms.unwrap_or((at, at));
                     losses.expiry_ms = Some((first.min(at), last.max(at)));

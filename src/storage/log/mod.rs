@@ -517,8 +517,8 @@ impl<F: Fs> Log<F> {
         } = self.availability()
         {
             let end = self.accepted_end();
-            let sealed = self.segments.sealed().range(..end.base);
-            return sealed.map(|(_, segment)| segment.bytes).sum::<u64>() + end.position;
+            let later = self.segments.sealed_bytes_in(end.base..);
+            return self.segments.sealed_bytes() - later + end.position;
         }
         self.segments.sealed_bytes() + self.segments.active.written.bytes
     }

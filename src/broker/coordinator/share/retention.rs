@@ -18,7 +18,10 @@ struct OldestJob<'a, F: Fs> {
 impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn queue_retention_warning(&self, now: Now) -> Option<String> {
         let mut at_risk = self.oldest_jobs().filter_map(|job| {
-            let limit = job.log.nearly_reached_limit(job.offset, now.wall_ms)?;
+            let limit = job
+                .log
+                .retention()
+                .nearly_reached_limit(job.offset, now.wall_ms)?;
             Some((job, limit))
         });
         let (job, limit) = at_risk
@@ -39,7 +42,7 @@ impl<F: Fs> Broker<F> {
     }
 
     fn job_near_total_limit(&self) -> Option<OldestJob<'_, F>> {
-        let arrival_ms = |job: &OldestJob<'_, F>| job.log.arrival_ms_of(job.offset);
+        let arrival_ms = |job: &OldestJob<'_, F>| job.log.retention().arrival_ms_of(job.offset);
         let deletable = self.oldest_jobs().filter(|job| !job.is_exempt_from_total);
         deletable
             .min_by_key(arrival_ms)

@@ -197,8 +197,12 @@ fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
     let text = store.describe_lifetime(case.topic, &case.scan.oldest?, case.now);
     let text = format!("{text} Consuming a record never deletes it.");
     let setting = store.logs_of(case.topic).find_map(|log| {
-        let by_size = log.advised_segment_bytes().map(|it| ("segment.bytes", it));
+        let by_size = log
+            .retention()
+            .advised_segment_bytes()
+            .map(|it| ("segment.bytes", it));
         by_size.or(log
+            .retention()
             .advised_segment_ms(case.now.wall_ms)
             .map(|it| ("segment.ms", it)))
     });

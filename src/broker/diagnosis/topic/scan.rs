@@ -138,7 +138,9 @@ impl Scan {
         self.oldest = candidates.min_by_key(|segment| segment.since_ms);
         let placed = |timestamp: Option<i64>| timestamp.map(|ms| (ms, partition));
         self.newest = self.newest.max(placed(log.largest_of_all().ok()?));
-        self.newest_roll_base = self.newest_roll_base.max(placed(log.roll_base_ms()));
+        self.newest_roll_base = self
+            .newest_roll_base
+            .max(placed(log.retention().roll_base_ms()));
         if log.config().compacts_now() {
             let mut backlog = log.compaction_backlog(now.wall_ms).ok()?;
             backlog.is_stopped |= has_failed;

@@ -207,7 +207,10 @@ impl<F: Fs> Store<F> {
             check.to_seal = keys();
             // Overlapping transactions would hold a segment for as long as it is active.
             check.to_seal.retain(|&key| {
-                deletes_active || self.log(key).is_some_and(|log| log.held_bytes() > 0)
+                deletes_active
+                    || self
+                        .log(key)
+                        .is_some_and(|log| log.retention().held_bytes() > 0)
             });
         }
         if self.is_over_total(&mut check.allowance) {
@@ -300,7 +303,7 @@ impl<F: Fs> Store<F> {
                 if is_exempt {
                     usage.exempt += log.bytes();
                 } else {
-                    usage.held += log.held_bytes();
+                    usage.held += log.retention().held_bytes();
                     usage.active += log.sealable_bytes();
                 }
             }
@@ -316,7 +319,9 @@ impl<F: Fs> Store<F> {
         }
         let deletable = self.topics.iter().filter(|topic| !self.is_exempt(topic));
         let logs = deletable.flat_map(|topic| self.logs_of(topic));
-        let older: u64 = logs.map(|log| log.bytes_arrived_before(arrival_ms)).sum();
+        let older: u64 = logs
+            .map(|log| log.retention().bytes_arrived_before(arrival_ms))
+            .sum();
         is_near_limit(self.log_bytes().saturating_sub(older), limit)
     }
 

@@ -23,21 +23,21 @@ impl<F: Fs> Store<F> {
 
     pub(in crate::broker) fn loses_late_records(&self, topic: &Topic, now: Now) -> bool {
         self.logs_of(topic)
-            .any(|log| log.loses_late_records(now.wall_ms))
+            .any(|log| log.retention().loses_late_records(now.wall_ms))
     }
 
     /// The option of `topics alter` that keeps a topic's late records. It only keeps more.
     pub(in crate::broker) fn backfill_option(&self, topic: &Topic, now: Now) -> String {
         const DAY_MS: u64 = 24 * 3_600_000;
         let logs = self.logs_of(topic);
-        let needed_ms = logs.map(|log| log.backfill_retention_ms(now.wall_ms));
+        let needed_ms = logs.map(|log| log.retention().backfill_retention_ms(now.wall_ms));
         let days = needed_ms.fold(1, i64::max).unsigned_abs().div_ceil(DAY_MS);
         format!("--config retention.ms={days}d")
     }
 
     pub(in crate::broker) fn loses_records_of_1970(&self, topic: &Topic, now: Now) -> bool {
         self.logs_of(topic)
-            .any(|log| log.loses_records_of_1970(now.wall_ms))
+            .any(|log| log.retention().loses_records_of_1970(now.wall_ms))
     }
 
     fn timestamps_of_1970(&self, now: Now) -> Option<String> {
@@ -64,9 +64,11 @@ impl<F: Fs> Store<F> {
 
     pub(in crate::broker) fn active_segment_warning(&self, now: Now) -> Option<String> {
         let (topics, commands) = self.alter_commands(|topic| {
-            let by_size = self.segment_option(topic, "segment.bytes", Log::advised_segment_bytes);
+            let by_size = self.segment_option(topic, "segment.bytes", |log| {
+                log.retention().advised_segment_bytes()
+            });
             let by_time = self.segment_option(topic, "segment.ms", |log| {
-                log.advised_segment_ms(now.wall_ms)
+                log.retention().advised_segment_ms(now.wall_ms)
             });
             let options: Vec<_> = by_size.into_iter().chain(by_time).collect();
             (!options.is_empty()).then(|| options.join(" ") + " --dry-run")
