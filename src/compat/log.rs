@@ -2,6 +2,7 @@
 
 use crate::fs::Fs;
 use crate::record::Isolation;
+use crate::storage::cleaner::{CleanProgress, Cleaning, Replaced};
 use crate::storage::{BatchLimits, Batches, Error, Fetched, Log};
 
 impl<F: Fs> Log<F> {
@@ -34,5 +35,38 @@ impl<F: Fs> Log<F> {
             records: run.records,
             has_more: run.has_more,
         })
+    }
+
+    /// Begins a round of compaction with a key map of at most `map_bytes`; `None` if there is nothing
+    /// to clean.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn start_cleaning(
+        &mut self,
+        map_bytes: u64,
+        now_ms: i64,
+    ) -> Result<Option<Cleaning<F>>, Error> {
+        Cleaning::begin(self, map_bytes, now_ms)
+    }
+
+    /// Continues a round for about `budget_bytes` of reading. After an error the round is over, and its
+    /// files are removed. Damage stops compaction until a restart or [`Log::set_config`].
+    ///
+    /// # Errors
+    /// `Io`; `Corrupt` if a segment is damaged.
+    pub fn clean_slice(
+        &mut self,
+        cleaning: &mut Cleaning<F>,
+        budget_bytes: u64,
+        now_ms: i64,
+    ) -> Result<CleanProgress<F::File>, Error> {
+        cleaning.advance(self, budget_bytes, now_ms)
+    }
+
+    /// Abandons a round, and removes its files. A replacement that has begun is finished first, and
+    /// its old files are returned.
+    pub fn drop_output(&mut self, cleaning: &mut Cleaning<F>) -> Option<Replaced<F::File>> {
+        cleaning.abandon(self)
     }
 }

@@ -256,10 +256,7 @@ impl<F: Fs> Store<F> {
             self.cleaner.state = State::Ranked;
             return;
         };
-        match partition
-            .log
-            .start_cleaning(map_bytes.unsigned_abs(), now.wall_ms)
-        {
+        match Cleaning::begin(&mut partition.log, map_bytes.unsigned_abs(), now.wall_ms) {
             Ok(Some(cleaning)) => {
                 self.stats.cleaner_runs += 1;
                 self.cleaner.state = State::Running(key, Box::new(cleaning), Duration::ZERO);
@@ -301,11 +298,11 @@ impl<F: Fs> Store<F> {
                 && futile > 0
                 && (missing <= futile || free > min_free && log.is_compaction_early(now.wall_ms))
             {
-                log.drop_output(cleaning);
+                cleaning.abandon(log);
                 let cause = io::Error::new(io::ErrorKind::StorageFull, "appends need the space");
                 return Err(Error::io("compaction", log.dir())(cause));
             }
-            log.clean_slice(cleaning, SLICE_BYTES, now.wall_ms)
+            cleaning.advance(log, SLICE_BYTES, now.wall_ms)
         }) else {
             self.begin_choosing(now);
             return Duration::ZERO;
@@ -398,7 +395,10 @@ impl<F: Fs> Store<F> {
         if self.partitions.get(key).is_none_or(|p| p.topic != id) {
             return;
         }
-        if let Some(replaced) = self.with_round(mono, Log::drop_output).flatten() {
+        if let Some(replaced) = self
+            .with_round(mono, |log, cleaning| cleaning.abandon(log))
+            .flatten()
+        {
             self.doom_replaced(key, replaced, mono);
         }
         self.cleaner.state = State::Resting(Some(Duration::ZERO));

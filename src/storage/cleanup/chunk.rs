@@ -205,45 +205,42 @@ impl Chunk {
             Step::End => Ok(None),
         }
     }
-}
 
-impl<F: Fs> Log<F> {
     /// Fills the chunk with entries from `at` on: about `budget_bytes`, but at least one entry unless the segment ends there.
     ///
     /// # Errors
     /// `Io`; `Corrupt` where there is damage.
-    pub(in crate::storage) fn read_chunk(
+    pub(in crate::storage) fn fill<F: Fs>(
         &mut self,
+        log: &mut Log<F>,
         at: Place,
         budget_bytes: u64,
-        chunk: &mut Chunk,
         ask: &Ask<'_>,
     ) -> Result<(), Error> {
-        chunk.seen.clear();
-        chunk.batches.clear();
-        let damage = self.with_segment(at.base, |segment| {
-            chunk.read(segment, at, budget_bytes, ask)?;
-            let damage = if chunk.seen.is_empty()
-                && chunk.batches.is_empty()
+        self.seen.clear();
+        self.batches.clear();
+        let damage = log.with_segment(at.base, |segment| {
+            self.read(segment, at, budget_bytes, ask)?;
+            let damage = if self.seen.is_empty()
+                && self.batches.is_empty()
                 && at.position < segment.size()
             {
-                chunk.step(segment, at, ask)?
+                self.step(segment, at, ask)?
             } else {
                 None
             };
-            chunk.is_end = at.position + chunk.taken() >= segment.size();
+            self.is_end = at.position + self.taken() >= segment.size();
             Ok(damage)
         })?;
-        chunk
-            .drop_aborted(self)
-            .map_err(|error| self.aborts_error(error))?;
+        self.drop_aborted(log)
+            .map_err(|error| log.aborts_error(error))?;
         ask.map
-            .warm(chunk.seen.iter().filter_map(|seen| match seen.key {
+            .warm(self.seen.iter().filter_map(|seen| match seen.key {
                 Key::Hashed(hash) => Some(hash),
                 Key::None | Key::Passed | Key::Aborted => None,
             }));
         match damage {
-            Some((position, offset, next)) => Err(self.damage(at.base, position, offset, next)),
+            Some((position, offset, next)) => Err(log.damage(at.base, position, offset, next)),
             None => Ok(()),
         }
     }

@@ -39,16 +39,6 @@ pub struct Cleaning<F: Fs> {
     pub(crate) merge_bytes_max: u64,
 }
 
-impl<F: Fs> Cleaning<F> {
-    /// The size of the copy that is being written, if it is unlikely to fit in `free`; else 0.
-    pub(crate) fn futile_bytes(&self, free: u64) -> u64 {
-        match &self.pass {
-            Pass::Merge(merge) if merge.expected_bytes() > free => merge.unfinished_bytes(),
-            _ => 0,
-        }
-    }
-}
-
 #[derive(Debug)]
 enum Pass<F: Fs> {
     /// The first: up to (not including) the segment with this base.
@@ -64,46 +54,46 @@ enum Pass<F: Fs> {
 /// `Pass::Next` from here on: the round is over or given up.
 const NO_MORE: i64 = i64::MAX;
 
-impl<F: Fs> Log<F> {
+impl<F: Fs> Cleaning<F> {
     /// Begins a round with a key map of at most `map_bytes`; `None` where there is nothing to clean.
     ///
     /// # Errors
     /// `Io`.
-    pub fn start_cleaning(
-        &mut self,
+    pub(crate) fn begin(
+        log: &mut Log<F>,
         map_bytes: u64,
         now_ms: i64,
-    ) -> Result<Option<Cleaning<F>>, Error> {
-        if self.renames.is_replacing() || self.renames.is_leaving() {
+    ) -> Result<Option<Self>, Error> {
+        if log.renames.is_replacing() || log.renames.is_leaving() {
             // Files are changing names.
             return Ok(None);
         }
-        let Some(dirtiness) = self.dirtiness(now_ms)? else {
+        let Some(dirtiness) = log.dirtiness(now_ms)? else {
             return Ok(None);
         };
-        let dirty = self.first_dirty();
-        let until = self.uncleanable(dirty, now_ms)?;
-        let base = self.segments.floor(dirty);
+        let dirty = log.first_dirty();
+        let until = log.uncleanable(dirty, now_ms)?;
+        let base = log.segments.floor(dirty);
         log::info!(
             "{} cleaning: from={dirty} to={until} dirty_bytes={}",
-            self.label(),
+            log.label(),
             dirtiness.bytes
         );
-        let tombstones_end = self
+        let tombstones_end = log
             .cleaned
-            .tombstones_end(self.config.delete_retention_ms, |time, kept_ms| {
-                self.context.age_ms(time, now_ms, kept_ms)
+            .tombstones_end(log.config.delete_retention_ms, |time, kept_ms| {
+                log.context.age_ms(time, now_ms, kept_ms)
             });
         // No more keys than records, and no more records than offsets.
         let offsets = until.saturating_sub(dirty).unsigned_abs();
-        let records = if self.has_batches(base, until)? {
+        let records = if has_batches(log, base, until)? {
             offsets
         } else {
             offsets.min(dirtiness.bytes / ENTRY_BYTES_MIN)
         };
         let map = OffsetMap::new(map_bytes, records, offsets)
-            .map_err(Error::io("allocation for", &self.dir))?;
-        Ok(Some(Cleaning {
+            .map_err(Error::io("allocation for", &log.dir))?;
+        Ok(Some(Self {
             keys: RoundKeys {
                 map,
                 dirty,
@@ -122,28 +112,28 @@ impl<F: Fs> Log<F> {
         }))
     }
 
-    /// Goes on with a round for about `budget_bytes` of reading. After an error the round is over: its files are removed, and damage keeps the log
-    /// from being cleaned until a restart or [`Log::set_config`].
+    /// Continues a round for about `budget_bytes` of reading. After an error the round is over: its files are removed, and damage keeps the log
+    /// from being cleaned until a restart or a change of its settings.
     ///
     /// # Errors
     /// `Io`; `Corrupt` where a source is damaged.
-    pub fn clean_slice(
+    pub(crate) fn advance(
         &mut self,
-        cleaning: &mut Cleaning<F>,
+        log: &mut Log<F>,
         budget_bytes: u64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        if !self.config.compacts_now() && !self.renames.has_coming() {
-            self.drop_output(cleaning);
+        if !log.config.compacts_now() && !log.renames.has_coming() {
+            self.abandon(log);
             return Ok(CleanProgress::Aborted);
         }
-        let result = match &mut cleaning.pass {
-            Pass::Map { .. } => self.map_slice(cleaning, budget_bytes),
-            &mut Pass::Next { from } => self.next_merge(cleaning, from, now_ms),
-            Pass::Merge(_) => self.go_on_merging(cleaning, budget_bytes, now_ms),
+        let result = match &mut self.pass {
+            Pass::Map { .. } => self.map_slice(log, budget_bytes),
+            &mut Pass::Next { from } => self.next_merge(log, from, now_ms),
+            Pass::Merge(_) => self.merge_slice(log, budget_bytes, now_ms),
             Pass::Note(work) => {
                 if work.is_over() {
-                    self.end_round(cleaning)
+                    self.end_round(log)
                 } else {
                     Ok(CleanProgress::Waiting)
                 }
@@ -151,58 +141,58 @@ impl<F: Fs> Log<F> {
         };
         if let Err(error) = &result {
             if matches!(error, Error::Corrupt(_)) {
-                self.health.obstacle = Some(Obstacle::Damage);
+                log.health.obstacle = Some(Obstacle::Damage);
             }
-            log::debug!("{} is not cleaned: {error}", self.label());
-            self.drop_output(cleaning);
+            log::debug!("{} is not cleaned: {error}", log.label());
+            self.abandon(log);
         }
         result
     }
 
-    /// Removes the files of a round that is given up. A replacement that has begun is finished first, and its old files are given.
-    pub fn drop_output(&mut self, cleaning: &mut Cleaning<F>) -> Option<Replaced<F::File>> {
-        match std::mem::replace(&mut cleaning.pass, Pass::Next { from: NO_MORE }) {
-            Pass::Merge(mut merge) => self.drop_merge(&mut merge),
+    /// Removes the files of a round that is given up. A replacement that has begun is finished first, and its old files are returned.
+    pub(crate) fn abandon(&mut self, log: &mut Log<F>) -> Option<Replaced<F::File>> {
+        match std::mem::replace(&mut self.pass, Pass::Next { from: NO_MORE }) {
+            Pass::Merge(mut merge) => merge.abandon(log),
             Pass::Map { .. } | Pass::Next { .. } | Pass::Note(_) => None,
         }
     }
 
     /// One slice of a merge; takes its result when it is over.
-    fn go_on_merging(
+    fn merge_slice(
         &mut self,
-        cleaning: &mut Cleaning<F>,
+        log: &mut Log<F>,
         budget_bytes: u64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        let Pass::Merge(merge) = &mut cleaning.pass else {
+        let Pass::Merge(merge) = &mut self.pass else {
             return Ok(CleanProgress::More);
         };
-        let (keys, chunk) = (&cleaning.keys, &mut cleaning.chunk);
-        let progress = self.merge_slice(merge, keys, chunk, budget_bytes, now_ms)?;
+        let (keys, chunk) = (&self.keys, &mut self.chunk);
+        let progress = merge.advance(log, keys, chunk, budget_bytes, now_ms)?;
         if let Some(counted) = merge.result() {
-            cleaning.stats.add(counted);
+            self.stats.add(counted);
             let from = merge.last() + 1;
-            cleaning.pass = Pass::Next { from };
+            self.pass = Pass::Next { from };
         } else if matches!(progress, CleanProgress::Aborted) {
-            self.drop_output(cleaning);
+            self.abandon(log);
         }
         Ok(progress)
     }
 
     fn map_slice(
         &mut self,
-        cleaning: &mut Cleaning<F>,
+        log: &mut Log<F>,
         budget_bytes: u64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        let Pass::Map { mut at, until } = cleaning.pass else {
+        let Pass::Map { mut at, until } = self.pass else {
             return Ok(CleanProgress::More);
         };
-        if !self.segments.sealed().contains_key(&at.base) {
-            cleaning.pass = Pass::Next { from: NO_MORE };
+        if !log.segments.sealed().contains_key(&at.base) {
+            self.pass = Pass::Next { from: NO_MORE };
             return Ok(CleanProgress::Aborted);
         }
-        let next = self.segments.next_base(at.base).unwrap_or(until);
-        let Cleaning { keys, chunk, .. } = cleaning;
+        let next = log.segments.next_base(at.base).unwrap_or(until);
+        let Self { keys, chunk, .. } = self;
         let map = &mut keys.map;
         let ask = Ask {
             map,
@@ -210,7 +200,7 @@ impl<F: Fs> Log<F> {
             checked: 0..0,
             now_ms: keys.now_ms,
         };
-        self.read_chunk(at, budget_bytes, chunk, &ask)?;
+        chunk.fill(log, at, budget_bytes, &ask)?;
         let mut is_full = false;
         for seen in &chunk.seen {
             if let Key::Hashed(key) = seen.key
@@ -227,7 +217,7 @@ impl<F: Fs> Log<F> {
         let is_over = chunk.is_end && !is_full;
         keys.end = if is_over { next } else { at.expected };
         let at = if is_over { Place::start(next) } else { at };
-        cleaning.pass = if is_full || is_over && next >= until {
+        self.pass = if is_full || is_over && next >= until {
             Pass::Next { from: i64::MIN }
         } else {
             Pass::Map { at, until }
@@ -238,118 +228,126 @@ impl<F: Fs> Log<F> {
     /// Begins the next merge, or ends the round.
     fn next_merge(
         &mut self,
-        cleaning: &mut Cleaning<F>,
+        log: &mut Log<F>,
         from: i64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
         if from == NO_MORE {
             return Ok(CleanProgress::Aborted);
         }
-        let Some((&first, _)) = self.segments.sealed().range(from..cleaning.keys.end).next() else {
-            let retention_ms = self.config.delete_retention_ms;
-            self.cleaned.note(cleaning.keys.end, now_ms, retention_ms);
-            let (dir, text) = (self.dir.clone(), self.cleaned.text());
-            let fs = &self.context.fs;
-            cleaning.pass = Pass::Note(fs.spawn(move |fs| write_marker(fs, &dir, 0, &text)));
+        let Some((&first, _)) = log.segments.sealed().range(from..self.keys.end).next() else {
+            let retention_ms = log.config.delete_retention_ms;
+            log.cleaned.note(self.keys.end, now_ms, retention_ms);
+            let (dir, text) = (log.dir.clone(), log.cleaned.text());
+            let fs = &log.context.fs;
+            self.pass = Pass::Note(fs.spawn(move |fs| write_marker(fs, &dir, 0, &text)));
             return Ok(CleanProgress::More);
         };
-        let sources = self.sources_from(first, cleaning.keys.end, cleaning.merge_bytes_max)?;
-        let path = segment_file(&self.dir, first, "log.cleaned");
+        let sources = sources_from(log, first, self.keys.end, self.merge_bytes_max)?;
+        let path = segment_file(&log.dir, first, "log.cleaned");
         let output =
-            Output::create(&self.context.fs, &path, first).map_err(Error::io("create", &path))?;
+            Output::create(&log.context.fs, &path, first).map_err(Error::io("create", &path))?;
         let is_merge = sources.len() > 1;
         let mut merge = Merge::new(sources, output);
         // Without the append time of a later source, a crash would give the merged segment the age of an earlier one.
         // One rewrite covers the round, whose segments are all sealed.
-        merge.stores_append_times = is_merge && !std::mem::replace(&mut cleaning.has_merged, true);
-        cleaning.pass = Pass::Merge(Box::new(merge));
+        merge.stores_append_times = is_merge && !std::mem::replace(&mut self.has_merged, true);
+        self.pass = Pass::Merge(Box::new(merge));
         Ok(CleanProgress::More)
     }
 
     /// The round was written down, or could not be.
-    fn end_round(&mut self, cleaning: &mut Cleaning<F>) -> Result<CleanProgress<F::File>, Error> {
+    fn end_round(&mut self, log: &mut Log<F>) -> Result<CleanProgress<F::File>, Error> {
         let next = Pass::Next { from: NO_MORE };
-        if let Pass::Note(work) = std::mem::replace(&mut cleaning.pass, next) {
+        if let Pass::Note(work) = std::mem::replace(&mut self.pass, next) {
             match work.wait() {
                 // There is room set aside, which this way takes.
                 Err(error) if error.is_disk_full() => {
-                    self.cleaned.write(&self.context.checkpoints, &self.dir)?;
+                    log.cleaned.write(&log.context.checkpoints, &log.dir)?;
                 }
                 result => result?,
             }
         }
-        self.cleaned.was_written();
-        self.drop_obsolete_aborts();
-        let stats = cleaning.stats;
+        log.cleaned.was_written();
+        log.drop_obsolete_aborts();
+        let stats = self.stats;
         log::info!(
             "{} cleaned: to={} records={}->{} bytes={}->{} keys={} without_key={}",
-            self.label(),
-            cleaning.keys.end,
+            log.label(),
+            self.keys.end,
             stats.records_before,
             stats.records_after,
             stats.bytes_before,
             stats.bytes_after,
-            cleaning.keys.map.len(),
+            self.keys.map.len(),
             stats.without_key
         );
         if let Ok(none) = OffsetMap::new(0, 0, 0) {
             // The system needs milliseconds to free so much memory.
-            let map = std::mem::replace(&mut cleaning.keys.map, none);
-            self.context.fs.spawn(move |_| drop(map)).leave();
+            let map = std::mem::replace(&mut self.keys.map, none);
+            log.context.fs.spawn(move |_| drop(map)).leave();
         }
         Ok(CleanProgress::Done(stats))
     }
 
-    /// The segments from `first` on that may become one: together within `segment.bytes` and 31 bits of offsets, of one layout.
-    fn sources_from(
-        &mut self,
-        first: i64,
-        end: i64,
-        bytes_max: u64,
-    ) -> Result<Vec<(i64, u64)>, Error> {
-        let layout = self.layout_of(first)?;
-        let mut sources: Vec<(i64, u64)> = Vec::new();
-        let mut bytes = 0;
-        let rows_max = u64::from(self.config.segment_index_bytes) / 12;
-        // Until the round is noted, what the file `cleaned` says of a short segment's length could fit a merged one.
-        let is_torn = self.cleaned.has_torn_end(first);
-        for base in self.segments.sealed_bases(first..end) {
-            let size = self.segments.sealed_bytes_in(base..=base);
-            bytes += size;
-            let upper = self.segments.sealed_end(base);
-            let rows = bytes / u64::from(self.config.index_interval_bytes.max(1)) + 2;
-            let fits = !is_torn
-                && bytes <= u64::from(self.config.segment_bytes).min(bytes_max)
-                && i32::try_from(upper - 1 - first).is_ok()
-                && rows < rows_max
-                && !self.cleaned.has_torn_end(base)
-                && (size == 0 || self.layout_of(base)? == layout);
-            if !sources.is_empty() && !fits {
-                break;
-            }
-            sources.push((base, size));
+    /// The size of the copy that is being written, if it is unlikely to fit in `free`; else 0.
+    pub(crate) fn futile_bytes(&self, free: u64) -> u64 {
+        match &self.pass {
+            Pass::Merge(merge) if merge.expected_bytes() > free => merge.unfinished_bytes(),
+            _ => 0,
         }
-        Ok(sources)
     }
+}
 
-    /// Whether the first or the last of these segments holds batches, whose bytes tell nothing of the number of records. Where only others do, the map may be
-    /// full early, and the next round goes on.
-    fn has_batches(&mut self, first: i64, until: i64) -> Result<bool, Error> {
-        let mut bases = self
-            .segments
-            .sealed()
-            .range(first..until)
-            .map(|(base, _)| *base);
-        let ends = [bases.next(), bases.next_back()];
-        for base in ends.into_iter().flatten() {
-            if self.layout_of(base)? == Layout::V3 {
-                return Ok(true);
-            }
+/// The segments from `first` on that may become one: together within `segment.bytes` and 31 bits of offsets, of one layout.
+fn sources_from<F: Fs>(
+    log: &Log<F>,
+    first: i64,
+    end: i64,
+    bytes_max: u64,
+) -> Result<Vec<(i64, u64)>, Error> {
+    let layout = layout_of(log, first)?;
+    let mut sources: Vec<(i64, u64)> = Vec::new();
+    let mut bytes = 0;
+    let rows_max = u64::from(log.config.segment_index_bytes) / 12;
+    // Until the round is noted, what the file `cleaned` says of a short segment's length could fit a merged one.
+    let is_torn = log.cleaned.has_torn_end(first);
+    for base in log.segments.sealed_bases(first..end) {
+        let size = log.segments.sealed_bytes_in(base..=base);
+        bytes += size;
+        let upper = log.segments.sealed_end(base);
+        let rows = bytes / u64::from(log.config.index_interval_bytes.max(1)) + 2;
+        let fits = !is_torn
+            && bytes <= u64::from(log.config.segment_bytes).min(bytes_max)
+            && i32::try_from(upper - 1 - first).is_ok()
+            && rows < rows_max
+            && !log.cleaned.has_torn_end(base)
+            && (size == 0 || layout_of(log, base)? == layout);
+        if !sources.is_empty() && !fits {
+            break;
         }
-        Ok(false)
+        sources.push((base, size));
     }
+    Ok(sources)
+}
 
-    fn layout_of(&mut self, base: i64) -> Result<Layout, Error> {
-        self.with_segment(base, |segment| Ok(segment.bounds.layout))
+/// Whether the first or the last of these segments holds batches, whose bytes tell nothing of the number of records. Where only others do, the map may be
+/// full early, and the next round goes on.
+fn has_batches<F: Fs>(log: &Log<F>, first: i64, until: i64) -> Result<bool, Error> {
+    let mut bases = log
+        .segments
+        .sealed()
+        .range(first..until)
+        .map(|(base, _)| *base);
+    let ends = [bases.next(), bases.next_back()];
+    for base in ends.into_iter().flatten() {
+        if layout_of(log, base)? == Layout::V3 {
+            return Ok(true);
+        }
     }
+    Ok(false)
+}
+
+fn layout_of<F: Fs>(log: &Log<F>, base: i64) -> Result<Layout, Error> {
+    log.with_segment(base, |segment| Ok(segment.bounds.layout))
 }

@@ -210,103 +210,98 @@ impl<F: Fs> Merge<F> {
         }
         output.push(bytes(run))
     }
-}
 
-impl<F: Fs> Log<F> {
     /// Removes the files that a merge has written. Where the cleaned segment is already being renamed, waits for that and gives the files that it
     /// replaced.
-    pub(in crate::storage) fn drop_merge(
-        &mut self,
-        merge: &mut Merge<F>,
-    ) -> Option<Replaced<F::File>> {
+    pub(in crate::storage) fn abandon(&mut self, log: &mut Log<F>) -> Option<Replaced<F::File>> {
         // This waits for the work.
-        drop((merge.work.take(), merge.sync.take()));
-        if !self.health.takes_appends() && !self.health.waits_for_room() {
+        drop((self.work.take(), self.sync.take()));
+        if !log.health.takes_appends() && !log.health.waits_for_room() {
             return None;
         }
-        if merge.stage == Stage::Conclude {
-            let waited = self.finish_replacement();
-            let waited = waited.map_err(|error| log::error!("{}: {error}", self.label()));
-            return waited.ok().map(|()| self.replaced(merge));
+        if self.stage == Stage::Conclude {
+            let waited = log.finish_replacement();
+            let waited = waited.map_err(|error| log::error!("{}: {error}", log.label()));
+            return waited.ok().map(|()| self.replaced(log));
         }
-        if let Err(error) = self.renames.withdraw(&self.context.fs, &self.dir) {
-            self.turn_read_only("roll back a segment replacement", &error.to_io());
+        if let Err(error) = log.renames.withdraw(&log.context.fs, &log.dir) {
+            log.turn_read_only("roll back a segment replacement", &error.to_io());
             return None;
         }
         for suffix in SEGMENT_SUFFIXES {
-            let path = segment_file(&self.dir, merge.output.base, &format!("{suffix}.cleaned"));
-            if let Err(error) = remove_if_there(&self.context.fs, &path) {
+            let path = segment_file(&log.dir, self.output.base, &format!("{suffix}.cleaned"));
+            if let Err(error) = remove_if_there(&log.context.fs, &path) {
                 log::warn!("{error}");
             }
         }
         None
     }
 
-    /// One slice of a merge. After `Aborted` and after an error, [`Log::drop_merge`] is to be called.
-    pub(in crate::storage) fn merge_slice(
+    /// One slice of a merge. After `Aborted` and after an error, [`Merge::abandon`] is to be called.
+    pub(in crate::storage) fn advance(
         &mut self,
-        merge: &mut Merge<F>,
+        log: &mut Log<F>,
         keys: &RoundKeys,
         chunk: &mut Chunk,
         budget_bytes: u64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        if merge.stage != Stage::Conclude && !self.has_all(&merge.sources) {
+        if self.stage != Stage::Conclude && !self.has_all_sources(log) {
             return Ok(CleanProgress::Aborted);
         }
-        if let Some(work) = &mut merge.work {
+        if let Some(work) = &mut self.work {
             if !work.is_over() {
                 return Ok(CleanProgress::Waiting);
             }
-            merge.work.take().map_or(Ok(()), Task::wait)?;
+            self.work.take().map_or(Ok(()), Task::wait)?;
         }
-        match merge.stage {
-            Stage::Look | Stage::Copy => self.copy_slice(merge, keys, chunk, budget_bytes)?,
+        match self.stage {
+            Stage::Look | Stage::Copy => self.copy_slice(log, keys, chunk, budget_bytes)?,
             Stage::WaitForDisk => {
-                if !self.wait_for_output(merge, 0) {
-                    merge.stage = Stage::Prepare;
+                if !self.wait_for_output(log, 0) {
+                    self.stage = Stage::Prepare;
                 }
             }
             Stage::Prepare => {
-                if !self.sync_output(merge)? {
+                if !self.sync_output(log)? {
                     return Ok(CleanProgress::Waiting);
                 }
-                self.prepare(merge);
+                self.prepare(log);
             }
             // The remaining stages put the cleaned segment, which is durable, in the place of its sources.
-            Stage::Announce if self.renames.is_renaming() => return Ok(CleanProgress::Waiting),
+            Stage::Announce if log.renames.is_renaming() => return Ok(CleanProgress::Waiting),
             // Retention failed in the middle, and tries again some time.
-            Stage::Announce if self.renames.is_leaving() => return Ok(CleanProgress::Aborted),
+            Stage::Announce if log.renames.is_leaving() => return Ok(CleanProgress::Aborted),
             Stage::Announce => {
-                self.cleaned.was_written();
-                let sources = merge.sources.clone();
-                self.renames.announce(&self.context.fs, &self.dir, sources);
-                merge.stage = Stage::Await;
+                log.cleaned.was_written();
+                let sources = self.sources.clone();
+                log.renames.announce(&log.context.fs, &log.dir, sources);
+                self.stage = Stage::Await;
             }
             // Something else took the announcement back.
-            Stage::Await | Stage::Replace if !self.renames.has_announcement() => {
-                merge.stage = Stage::Announce;
+            Stage::Await | Stage::Replace if !log.renames.has_announcement() => {
+                self.stage = Stage::Announce;
             }
             Stage::Await => {
-                if !self.renames.is_announced(&self.dir)? {
+                if !log.renames.is_announced(&log.dir)? {
                     return Ok(CleanProgress::Waiting);
                 }
-                merge.stage = Stage::Replace;
-                let names = replace::old_names(&self.dir, &merge.bases());
+                self.stage = Stage::Replace;
+                let names = replace::old_names(&log.dir, &self.bases());
                 return Ok(CleanProgress::Replacing(names));
             }
             Stage::Replace => {
-                self.renames.is_announced(&self.dir)?;
-                self.replace(merge, now_ms)?;
+                log.renames.is_announced(&log.dir)?;
+                self.replace(log, now_ms)?;
             }
             Stage::Conclude => {
-                if !self.is_replacement_over()? {
+                if !log.is_replacement_over()? {
                     return Ok(CleanProgress::Waiting);
                 }
-                merge.counted.bytes_before = merge.source_bytes();
-                merge.counted.bytes_after = merge.output.bytes();
-                merge.stage = Stage::Over;
-                return Ok(CleanProgress::Replaced(self.replaced(merge)));
+                self.counted.bytes_before = self.source_bytes();
+                self.counted.bytes_after = self.output.bytes();
+                self.stage = Stage::Over;
+                return Ok(CleanProgress::Replaced(self.replaced(log)));
             }
             Stage::Over => {}
         }
@@ -314,35 +309,35 @@ impl<F: Fs> Log<F> {
     }
 
     /// Whether the sources are still part of the log, unchanged.
-    fn has_all(&self, sources: &[(i64, u64)]) -> bool {
+    fn has_all_sources(&self, log: &Log<F>) -> bool {
         let is_there = |(base, bytes): &(i64, u64)| {
-            let segment = self.segments.sealed().get(base);
+            let segment = log.segments.sealed().get(base);
             segment.is_some_and(|segment| segment.bytes == *bytes)
         };
-        sources.iter().all(is_there)
+        self.sources.iter().all(is_there)
     }
 
-    fn replaced(&self, merge: &mut Merge<F>) -> Replaced<F::File> {
+    fn replaced(&mut self, log: &Log<F>) -> Replaced<F::File> {
         Replaced {
-            files: replace::old_names(&self.dir, &merge.bases()),
-            lent: std::mem::take(&mut merge.in_use),
+            files: replace::old_names(&log.dir, &self.bases()),
+            lent: std::mem::take(&mut self.in_use),
         }
     }
 
     /// Begins to wait for the disk, if more than `lag_bytes` of the output are not on it. Returns whether it did.
-    fn wait_for_output(&self, merge: &mut Merge<F>, lag_bytes: u64) -> bool {
-        let output = &mut merge.output;
+    fn wait_for_output(&mut self, log: &Log<F>, lag_bytes: u64) -> bool {
+        let output = &mut self.output;
         let from = output.on_disk;
         if output.written - from <= lag_bytes {
             return false;
         }
         let len = LAG_BYTES.min(output.written - from);
         output.on_disk += len;
-        let path = segment_file(&self.dir, output.base, "log.cleaned");
-        merge.work = Some(self.context.fs.spawn(move |fs| {
+        let path = segment_file(&log.dir, output.base, "log.cleaned");
+        self.work = Some(log.context.fs.spawn(move |fs| {
             let waited = fs
                 .open(&path, OpenMode::Write)
-                .and_then(|log| log.finish_writeback(from, len));
+                .and_then(|file| file.finish_writeback(from, len));
             match waited {
                 // The sync at the end will wait instead.
                 Err(error) if is_out_of_descriptors(&error) => Ok(()),
@@ -353,18 +348,18 @@ impl<F: Fs> Log<F> {
     }
 
     /// Syncs the output in the background. Returns whether that has finished.
-    fn sync_output(&self, merge: &mut Merge<F>) -> Result<bool, Error> {
-        let mut task = merge.sync.take().unwrap_or_else(|| {
-            self.context.fs.spawn_syncs(vec![FileSync {
-                file: Rc::downgrade(&merge.output.log),
+    fn sync_output(&mut self, log: &Log<F>) -> Result<bool, Error> {
+        let mut task = self.sync.take().unwrap_or_else(|| {
+            log.context.fs.spawn_syncs(vec![FileSync {
+                file: Rc::downgrade(&self.output.log),
                 pieces: Vec::new(),
             }])
         });
         if !task.is_over() {
-            merge.sync = Some(task);
+            self.sync = Some(task);
             return Ok(false);
         }
-        let path = segment_file(&self.dir, merge.output.base, "log.cleaned");
+        let path = segment_file(&log.dir, self.output.base, "log.cleaned");
         for result in task.wait() {
             result.map_err(Error::io("fdatasync", &path))?;
         }
@@ -372,15 +367,15 @@ impl<F: Fs> Log<F> {
     }
 
     /// Begins to make everything durable that must be before the first source loses its name.
-    fn prepare(&self, merge: &mut Merge<F>) {
-        let mut rows = std::mem::take(&mut merge.output.rows);
+    fn prepare(&mut self, log: &Log<F>) {
+        let mut rows = std::mem::take(&mut self.output.rows);
         rows.add_time_entry();
         // Whatever the policy becomes: from here on a missing offset is no loss.
-        let marker = (!self.cleaned.is_there()).then(|| self.cleaned.text());
-        let times = (merge.stores_append_times).then(|| self.segments.append_times().text());
-        let (dir, base) = (self.dir.clone(), merge.output.base);
-        merge.stage = Stage::Announce;
-        merge.work = Some(self.context.fs.spawn(move |fs| {
+        let marker = (!log.cleaned.is_there()).then(|| log.cleaned.text());
+        let times = (self.stores_append_times).then(|| log.segments.append_times().text());
+        let (dir, base) = (log.dir.clone(), self.output.base);
+        self.stage = Stage::Announce;
+        self.work = Some(log.context.fs.spawn(move |fs| {
             make_durable(fs, &dir, base, &rows)?;
             if let Some(times) = times {
                 let tmp = replace::text_file(&dir, base);
@@ -392,7 +387,7 @@ impl<F: Fs> Log<F> {
 
     fn copy_slice(
         &mut self,
-        merge: &mut Merge<F>,
+        log: &mut Log<F>,
         keys: &RoundKeys,
         chunk: &mut Chunk,
         budget_bytes: u64,
@@ -403,11 +398,11 @@ impl<F: Fs> Log<F> {
             checked: keys.dirty..keys.end,
             now_ms: keys.now_ms,
         };
-        self.read_chunk(merge.at, budget_bytes, chunk, &ask)?;
-        let log_start = self.earliest;
+        chunk.fill(log, self.at, budget_bytes, &ask)?;
+        let log_start = log.earliest;
         // Takes the result of a finished snapshot. Startup rebuilds the producers from the batch headers after it.
-        self.is_storing_producers();
-        let (producers, snapshot_end) = (&self.producers, self.snapshots.indexed);
+        log.is_storing_producers();
+        let (producers, snapshot_end) = (&log.producers, log.snapshots.indexed);
         let judge = Judge {
             stays: |seen: &Seen| keys.keeps(seen, log_start),
             is_last: |head: &BatchHead| {
@@ -415,9 +410,9 @@ impl<F: Fs> Log<F> {
                     || head.base_sequence >= 0 && head.base_offset >= snapshot_end
             },
         };
-        let is_look = merge.stage == Stage::Look;
-        if is_look && merge.at.position == 0 {
-            merge.live_at_start.clone_from(&chunk.live_transactions);
+        let is_look = self.stage == Stage::Look;
+        if is_look && self.at.position == 0 {
+            self.live_at_start.clone_from(&chunk.live_transactions);
         }
         // A client that is sent an abort without its marker drops the producer's later records.
         chunk.drop_markers(
@@ -427,79 +422,77 @@ impl<F: Fs> Log<F> {
         if is_look {
             if !judge.keeps_all(chunk) {
                 // The records before stay too, and are read again to be copied.
-                merge.begin_copy();
-                chunk.live_transactions = std::mem::take(&mut merge.live_at_start);
+                self.begin_copy();
+                chunk.live_transactions = std::mem::take(&mut self.live_at_start);
                 return Ok(());
             }
-            merge.counted.records_after += chunk.seen.len() as u64;
+            self.counted.records_after += chunk.seen.len() as u64;
         } else {
-            let interval = self.config.index_interval_bytes;
-            merge
-                .copy(chunk, interval, log_start, &judge)
-                .map_err(Error::io("write", &self.dir))?;
+            let interval = log.config.index_interval_bytes;
+            self.copy(chunk, interval, log_start, &judge)
+                .map_err(Error::io("write", &log.dir))?;
         }
-        merge.counted.records_before += chunk.seen.len() as u64;
-        chunk.pass(&mut merge.at);
+        self.counted.records_before += chunk.seen.len() as u64;
+        chunk.pass(&mut self.at);
         if !chunk.is_end {
-            self.wait_for_output(merge, 2 * LAG_BYTES);
+            self.wait_for_output(log, 2 * LAG_BYTES);
             return Ok(());
         }
-        let mut bases = merge.sources.iter().map(|(base, _)| *base);
-        if let Some(next) = bases.find(|base| *base > merge.at.base) {
-            merge.at = Place::start(next);
+        let mut bases = self.sources.iter().map(|(base, _)| *base);
+        if let Some(next) = bases.find(|base| *base > self.at.base) {
+            self.at = Place::start(next);
         } else if is_look {
-            self.keep_as_it_is(merge);
+            self.keep_as_it_is(log);
         } else {
-            let written = merge.output.write();
-            written.map_err(Error::io("write", &self.dir))?;
-            merge.stage = Stage::WaitForDisk;
+            let written = self.output.write();
+            written.map_err(Error::io("write", &log.dir))?;
+            self.stage = Stage::WaitForDisk;
         }
         Ok(())
     }
 
     /// Ends a merge of one segment of which nothing goes: a copy would be no better.
-    fn keep_as_it_is(&mut self, merge: &mut Merge<F>) {
-        let bytes = merge.source_bytes();
-        merge.counted.bytes_before = bytes;
-        merge.counted.bytes_after = bytes;
+    fn keep_as_it_is(&mut self, log: &mut Log<F>) {
+        let bytes = self.source_bytes();
+        self.counted.bytes_before = bytes;
+        self.counted.bytes_after = bytes;
         // After compaction its offsets do not tell how many records it holds.
-        self.cleaned
-            .note_records(&merge.bases(), merge.counted.records_after);
-        self.drop_merge(merge);
-        merge.stage = Stage::Over;
+        log.cleaned
+            .note_records(&self.bases(), self.counted.records_after);
+        self.abandon(log);
+        self.stage = Stage::Over;
     }
 
     /// Puts a cleaned segment, which is durable, in the place of its sources. For the log it is there when this returns; its names come
     /// later.
-    fn replace(&mut self, merge: &mut Merge<F>, now_ms: i64) -> Result<(), Error> {
-        let (base, bytes) = (merge.output.base, merge.output.bytes());
-        let path = segment_file(&self.dir, base, "log.cleaned");
+    fn replace(&mut self, log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
+        let (base, bytes) = (self.output.base, self.output.bytes());
+        let path = segment_file(&log.dir, base, "log.cleaned");
         let name = SealedName {
             size: bytes,
-            upper: self.segments.sealed_end(merge.last()),
-            ..self.sealed_name(base)
+            upper: log.segments.sealed_end(self.last()),
+            ..log.sealed_name(base)
         };
-        let context = Rc::clone(&self.context);
+        let context = Rc::clone(&log.context);
         let fs = &context.fs;
         let open = || SealedFiles::open_cleaned(fs, &name);
         let files = context.files.with_descriptors(open);
         let files = files.map_err(Error::io("open", &path))?;
         // From here on the cleaned files are the truth, whatever fails.
-        let bases = merge.bases();
+        let bases = self.bases();
         let mut last_append_ms = None;
         for base in &bases {
-            let forgotten = self.forget_segment(*base);
+            let forgotten = log.forget_segment(*base);
             last_append_ms = last_append_ms.max(forgotten.last_append_ms);
-            merge.in_use.extend(forgotten.in_use);
+            self.in_use.extend(forgotten.in_use);
         }
         // `append-times` has a line for each source, and startup counts them all for the merged segment.
-        self.segments
+        log.segments
             .insert(base, bytes, last_append_ms.unwrap_or(now_ms));
-        self.segments.trust_time_index(base, &files);
-        self.cleaned
-            .note_records(&bases, merge.counted.records_after);
-        self.renames.begin_replacement(fs, &self.dir, bases, files);
-        merge.stage = Stage::Conclude;
+        log.segments.trust_time_index(base, &files);
+        log.cleaned.note_records(&bases, self.counted.records_after);
+        log.renames.begin_replacement(fs, &log.dir, bases, files);
+        self.stage = Stage::Conclude;
         Ok(())
     }
 }
