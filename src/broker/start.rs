@@ -399,7 +399,7 @@ impl<F: Fs> Store<F> {
         for &key in &begun {
             if let Some(found) = self.partitions.get_mut(key).filter(|_| is_synced) {
                 has_staged |=
-                    found.is_synced_with_all(&self.fs, &root) && found.log.stage_snapshot();
+                    found.is_synced_with_all(&self.fs, &root) && found.log.producer_state().stage();
             }
         }
         if is_synced && let Err(error) = self.fs.sync_all(&root) {

@@ -103,7 +103,7 @@ impl<F: Fs> Store<F> {
     pub(super) fn note_time(&mut self, now: Now) {
         if let Some(by_ms) = self.context.note_step(now) {
             for partition in self.partitions.iter_mut() {
-                partition.log.follow_clock(by_ms);
+                partition.log.producer_state().follow_clock(by_ms);
             }
         }
     }

@@ -59,7 +59,7 @@ impl<F: Fs> Store<F> {
         }
         queue.not_before = now + SNAPSHOT_INTERVAL;
         let previous = queue.in_flight.and_then(|key| self.partitions.get_mut(key));
-        if previous.is_some_and(|found| found.log.is_storing_producers()) {
+        if previous.is_some_and(|found| found.log.producer_state().is_storing()) {
             return;
         }
         let largest = queue.waiting.pop().map(|(_, key)| key);
@@ -107,7 +107,7 @@ impl<F: Fs> Store<F> {
                 break;
             }
             total -= log.producer_count() - keep;
-            log.keep_newest_producers(keep);
+            log.producer_state().keep_newest(keep);
         }
         self.context.producers.set(total);
         if total < before {

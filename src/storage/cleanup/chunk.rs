@@ -233,7 +233,7 @@ impl Chunk {
             Ok(damage)
         })?;
         self.drop_aborted(log)
-            .map_err(|error| log.aborts_error(error))?;
+            .map_err(|error| log.txn_indexes().error(error))?;
         ask.map
             .warm(self.seen.iter().filter_map(|seen| match seen.key {
                 Key::Hashed(hash) => Some(hash),

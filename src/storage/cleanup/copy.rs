@@ -401,7 +401,7 @@ impl<F: Fs> Merge<F> {
         chunk.fill(log, self.at, budget_bytes, &ask)?;
         let log_start = log.earliest;
         // Takes the result of a finished snapshot. Startup rebuilds the producers from the batch headers after it.
-        log.is_storing_producers();
+        log.producer_state().is_storing();
         let (producers, snapshot_end) = (&log.producers, log.snapshots.indexed);
         let judge = Judge {
             stays: |seen: &Seen| keys.keeps(seen, log_start),

@@ -114,7 +114,7 @@ impl<F: Fs> Log<F> {
             return self.retire_due(now_ms);
         }
         self.restore_indexes();
-        self.expire_producers();
+        self.producer_state().expire();
         Ok(Retirement::Nothing)
     }
 
@@ -340,7 +340,7 @@ impl<F: Fs> Log<F> {
         }
         // After a crash the start must find the next segment, or it would begin an empty log.
         if !self.has_durable_names() || !self.has_stored_producers(facts.next_base) {
-            let is_begun = self.is_syncing() || self.is_storing_producers();
+            let is_begun = self.is_syncing() || self.producer_state().is_storing();
             return Ok(if is_begun {
                 Retirement::Waiting
             } else {

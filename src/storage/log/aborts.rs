@@ -42,7 +42,7 @@ impl AbortFilter {
                 let page = later.find_map(|(_, pages, _)| pages.first());
                 offset..page.map_or(i64::MAX, |page| page.offsets.end)
             };
-            self.entries = log.read_aborts(&offsets)?;
+            self.entries = log.txn_indexes().read_aborts(&offsets)?;
             self.entries.sort_unstable_by_key(key);
             self.offsets = offsets;
         }
@@ -75,16 +75,40 @@ impl Transactions {
     }
 }
 
+/// The `.txnindex` files of a log.
+pub(in crate::storage) struct TxnIndexes<'a, F: Fs> {
+    transactions: &'a Transactions,
+    context: &'a LogContext<F>,
+    dir: &'a Path,
+    may_change_files: bool,
+}
+
 impl<F: Fs> Log<F> {
-    /// The aborted transactions that may have records in `from..to`, in the order of their markers.
-    pub(in crate::storage) fn aborted_in(&self, from: i64, to: i64) -> Result<Vec<Aborted>, Error> {
-        let from = from.max(self.producers.transactions.floor());
-        self.read_aborts(&(from..to))
-            .map_err(|error| self.aborts_error(error))
+    pub(in crate::storage) fn txn_indexes(&self) -> TxnIndexes<'_, F> {
+        TxnIndexes {
+            transactions: &self.producers.transactions,
+            context: &self.context,
+            dir: &self.dir,
+            may_change_files: self.health.may_change_files(),
+        }
     }
 
-    pub(in crate::storage) fn aborts_error(&self, error: io::Error) -> Error {
-        Error::io("read", &self.dir)(error)
+    /// Whether reads of committed records may fail until [`Log::rebuild_txn_index`] is done.
+    pub(crate) fn is_rebuilding_txn_index(&self) -> bool {
+        self.producers.transactions.damaged_index.get().is_some()
+    }
+}
+
+impl<F: Fs> TxnIndexes<'_, F> {
+    /// The aborted transactions that may have records in `from..to`, in the order of their markers.
+    pub(in crate::storage) fn aborted_in(&self, from: i64, to: i64) -> Result<Vec<Aborted>, Error> {
+        let from = from.max(self.transactions.floor());
+        self.read_aborts(&(from..to))
+            .map_err(|error| self.error(error))
+    }
+
+    pub(in crate::storage) fn error(&self, error: io::Error) -> Error {
+        Error::io("read", self.dir)(error)
     }
 
     fn read_aborts(&self, offsets: &Range<i64>) -> io::Result<Vec<Aborted>> {
@@ -92,7 +116,7 @@ impl<F: Fs> Log<F> {
             entry.first_offset < offsets.end && offsets.start <= entry.marker_offset
         };
         let mut found = Vec::new();
-        for (base, pages, buffer) in self.producers.transactions.aborts_from(offsets.start) {
+        for (base, pages, buffer) in self.transactions.aborts_from(offsets.start) {
             for page in pages {
                 if page.offsets.start < offsets.end {
                     found
@@ -108,7 +132,7 @@ impl<F: Fs> Log<F> {
     }
 
     fn read_page(&self, base: i64, page: &Page) -> io::Result<Vec<u8>> {
-        let path = segment_file(&self.dir, base, TXN_INDEX);
+        let path = segment_file(self.dir, base, TXN_INDEX);
         let open = || self.context.fs.open(&path, OpenMode::Read);
         let bytes = match self.context.files.with_descriptors(open) {
             Err(error) if is_no_file(&error) => None,
@@ -128,8 +152,8 @@ impl<F: Fs> Log<F> {
 
     /// Returns false on a read-only disk, or if a rebuild has failed already. One index is rebuilt at a time; a later read requests the next.
     fn request_rebuild(&self, base: i64) -> bool {
-        let transactions = &self.producers.transactions;
-        if !self.health.may_change_files()
+        let transactions = self.transactions;
+        if !self.may_change_files
             || transactions
                 .indexes
                 .get(&base)
@@ -144,15 +168,10 @@ impl<F: Fs> Log<F> {
         true
     }
 
-    /// Whether reads of committed records may fail until [`Log::rebuild_txn_index`] is done.
-    pub(crate) fn is_rebuilding_txn_index(&self) -> bool {
-        self.producers.transactions.damaged_index.get().is_some()
-    }
-
     /// After recovery: removes the entries whose markers a crash took from the log.
-    pub(in crate::storage) fn truncate_txn_indexes(&self) -> io::Result<()> {
-        let (fs, indexes) = (&self.context.fs, &self.producers.transactions.indexes);
-        for entry in fs.read_dir(&self.dir)? {
+    pub(in crate::storage) fn truncate(&self) -> io::Result<()> {
+        let (fs, indexes) = (&self.context.fs, &self.transactions.indexes);
+        for entry in fs.read_dir(self.dir)? {
             if let Some(base) = txn_index_base(&entry)
                 && let bytes = indexes.get(&base).map_or(0, TxnIndex::file_bytes)
                 && entry.len > bytes

@@ -109,7 +109,7 @@ impl<F: Fs> Log<F> {
         if let Some(sequence) = &Sequence::of(head)
             && self.producers.tracks(sequence)
         {
-            self.count_new_producers(|producers| {
+            self.producer_state().counting_new(|producers| {
                 producers.note(sequence, first, timestamp, now_ms);
             });
         }
@@ -126,7 +126,8 @@ impl<F: Fs> Log<F> {
     pub fn await_batch(&mut self, head: &BatchHead, now_ms: i64) {
         self.resume_producer(head);
         if let Some(sequence) = Sequence::of(head) {
-            self.count_new_producers(|producers| producers.await_again(&sequence, now_ms));
+            self.producer_state()
+                .counting_new(|producers| producers.await_again(&sequence, now_ms));
         }
     }
 }

@@ -73,7 +73,7 @@ impl<F: Fs> Log<F> {
     /// The journal has committed the entry of [`Self::write_journaled`].
     pub(crate) fn note_journaled(&mut self) {
         self.marks.note_journaled();
-        self.store_producers();
+        self.producer_state().store_if_due();
     }
 
     /// Whether acknowledged records depend on the journal.

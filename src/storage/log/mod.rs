@@ -16,7 +16,7 @@ mod indexes;
 pub(super) mod journaled;
 pub(super) mod late;
 pub(super) mod marks;
-mod producer_limit;
+mod producer_state;
 pub(super) mod producers;
 pub(super) mod renames;
 pub(super) mod residency;
@@ -157,7 +157,7 @@ impl<F: Fs> Log<F> {
             Ok(()) => {
                 let position = self.segments.active.written.bytes;
                 self.marks.note_written(self.segments.active.base, position);
-                self.confirm_producers(bytes);
+                self.producer_state().confirm_write(bytes);
                 self.start_writeback();
                 Ok(())
             }
@@ -294,7 +294,7 @@ impl<F: Fs> Log<F> {
     /// Records that the durable end has moved.
     fn note_durable(&mut self) {
         self.raise_recovery_point();
-        self.store_producers();
+        self.producer_state().store_if_due();
     }
 
     fn raise_recovery_point(&self) {
@@ -413,7 +413,7 @@ impl<F: Fs> Log<F> {
         if self.segments.append_times().has_deferred() {
             self.write_append_times();
         }
-        self.close_producers(is_synced);
+        self.producer_state().close(is_synced);
         self.context.handles.forget_log(self.id);
         self.context
             .checkpoints

@@ -136,8 +136,8 @@ impl<F: Fs> Log<F> {
     /// Writes down rolls: the times of last appends and the recovery point. A failure is no harm: both may lag behind. Where rolls sync
     /// nothing, [`Log::background`] does this, unless too many segments wait.
     pub(in crate::storage) fn after_rolls(&mut self) {
-        self.take_producers();
-        self.store_producers();
+        self.producer_state().snapshot_after_roll();
+        self.producer_state().store_if_due();
         let unsynced_max = if self.config.has_automatic_segments {
             UNSYNCED_AUTOMATIC_SEGMENTS_MAX
         } else {

@@ -10,19 +10,18 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::format::Layout;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode, read_file};
 
 use super::Log;
 use super::producers::transactions::IndexFiles;
-use super::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX};
+use super::producers::{Producers, SNAPSHOT_BYTES_MAX};
 use crate::storage::Error;
 use crate::storage::data_dir::{remove_if_there, replace_whole};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
 
 /// The text is taken anew after so many bytes of batches.
-const INTERVAL_BYTES: u64 = 64 << 20;
+pub(super) const INTERVAL_BYTES: u64 = 64 << 20;
 
 /// Replaying fewer bytes costs startup about as much as opening the partition.
 const REPLAY_BYTES_MIN: u64 = if cfg!(test) { 1 << 10 } else { 128 << 10 };
@@ -32,11 +31,11 @@ pub(super) const PRODUCER_BYTES: u64 = 384;
 
 /// The text of the file, and the transaction indexes whose checksums it holds.
 #[derive(Debug)]
-struct Snapshot {
-    text: String,
-    indexes: Option<IndexFiles>,
+pub(super) struct Snapshot {
+    pub(super) text: String,
+    pub(super) indexes: Option<IndexFiles>,
     /// The active segment. From there on, the log may create indexes while the snapshot is written.
-    active: i64,
+    pub(super) active: i64,
 }
 
 /// What of the producers is on its way to the disk.
@@ -46,11 +45,11 @@ pub(in crate::storage) struct Snapshots {
     /// Bytes of batches that the newest text does not know.
     pub(in crate::storage) bytes: u64,
     /// Whether to take a snapshot as soon as the whole log is durable.
-    is_due: bool,
+    pub(super) is_due: bool,
     /// Whether the file has expired producers, or lacks some that startup replayed.
     pub(in crate::storage) is_stale: bool,
     /// Whether shutdown has written the temporary file.
-    is_staged: bool,
+    pub(super) is_staged: bool,
     /// Texts that wait until the log is durable up to their offsets: the first one and the newest. The first is kept, or none would be written while rolls
     /// are faster than the disk.
     taken: VecDeque<(i64, Snapshot)>,
@@ -66,7 +65,7 @@ pub(in crate::storage) struct Snapshots {
 
 impl Snapshots {
     /// Begins to write the text that waits, if its time has come.
-    fn begin<F: Fs>(&mut self, fs: &F, dir: &Path, durable: i64) {
+    pub(super) fn begin<F: Fs>(&mut self, fs: &F, dir: &Path, durable: i64) {
         if self.is_writing() {
             return;
         }
@@ -80,14 +79,14 @@ impl Snapshots {
         }
     }
 
-    fn take(&mut self, end: i64, text: Snapshot) {
+    pub(super) fn take(&mut self, end: i64, text: Snapshot) {
         self.taken.truncate(1);
         self.taken.push_back((end, text));
         self.bytes = 0;
     }
 
     /// Drops the pending snapshots in favor of one of the whole log. Returns whether the file is out of date.
-    fn supersede(&mut self) -> bool {
+    pub(super) fn supersede(&mut self) -> bool {
         self.wait();
         let is_outdated = !self.taken.is_empty() || self.bytes > 0 || self.is_due;
         self.taken.clear();
@@ -102,7 +101,7 @@ impl Snapshots {
     }
 
     /// Whether the disk is busy with it. Takes the result where it is not.
-    fn is_writing(&mut self) -> bool {
+    pub(super) fn is_writing(&mut self) -> bool {
         let writing = self.writing.as_mut();
         let is_busy = writing.is_some_and(|(_, work)| !work.is_over());
         if !is_busy {
@@ -119,7 +118,7 @@ impl Snapshots {
     }
 
     /// The old file stays where a write fails: a start reads more of the log then.
-    fn note_written(&mut self, end: i64, written: &Result<(), Error>) {
+    pub(super) fn note_written(&mut self, end: i64, written: &Result<(), Error>) {
         self.has_failed = written.is_err();
         match written {
             Ok(()) => (self.stored, self.indexed) = (end, end),
@@ -132,22 +131,6 @@ impl Snapshots {
 }
 
 impl<F: Fs> Log<F> {
-    /// Takes down the producers behind a roll. What the active segment holds already is a batch of single records, whose sender nobody knows.
-    pub(super) fn take_producers(&mut self) {
-        self.take_producers_below(self.segments.active.base);
-        if self.segments.active.layout == Layout::V3 {
-            self.snapshots.bytes = self.segments.active.written.bytes;
-        }
-    }
-
-    /// Takes down the producers of a log that was read for them at its start. Nothing is in the write buffer.
-    pub(in crate::storage) fn take_recovered_producers(&mut self) {
-        let replayed = self.snapshots.bytes;
-        self.take_producers_below(self.marks.next());
-        // They count until the broker has this snapshot written.
-        self.snapshots.bytes = replayed;
-    }
-
     /// The bytes of batches that a snapshot would save the next startup; 0 if that is not worth a snapshot, or one is due already.
     pub(crate) fn replay_bytes(&self) -> u64 {
         let snapshots = &self.snapshots;
@@ -165,37 +148,7 @@ impl<F: Fs> Log<F> {
         if self.replay_bytes() > 0 || self.has_stale_snapshot() {
             self.snapshots.is_stale = false;
             self.snapshots.is_due = true;
-            self.store_producers();
-        }
-    }
-
-    fn snapshot(&self, end: i64) -> Snapshot {
-        Snapshot {
-            text: self.producers.text(end),
-            active: self.segments.active.base,
-            indexes: self
-                .producers
-                .transactions
-                .index_files(self.snapshots.indexed),
-        }
-    }
-
-    /// Call this after a step of the wall clock: a producer that seemed idle would have its retries stored twice.
-    pub(crate) fn follow_clock(&mut self, by_ms: i64) {
-        self.producers.follow_clock(by_ms);
-    }
-
-    /// Expires producers between snapshots, which a quiet partition rarely takes.
-    pub(in crate::storage) fn expire_producers(&mut self) {
-        let count = self.producers.len();
-        if count == 0 || !self.segments.active.buffer.is_empty() {
-            return;
-        }
-        self.forget_idle_producers();
-        if self.producers.len() < count {
-            self.producers.confirm();
-            self.snapshots.is_stale = true;
-            self.snapshots.bytes = self.snapshots.bytes.max(1);
+            self.producer_state().store_if_due();
         }
     }
 
@@ -203,37 +156,10 @@ impl<F: Fs> Log<F> {
         self.snapshots.is_stale && !self.is_read_only()
     }
 
-    fn forget_idle_producers(&mut self) {
-        if let Some(cutoff_ms) = self.context.producer_cutoff_ms(IDLE_MS) {
-            self.producers
-                .forget_idle(cutoff_ms.saturating_add(IDLE_MS));
-        }
-    }
-
-    fn take_producers_below(&mut self, end: i64) {
-        if (self.snapshots.bytes > 0 || !self.producers.is_empty()) && self.in_doubt().is_none() {
-            self.forget_idle_producers();
-            self.snapshots.take(end, self.snapshot(end));
-        }
-    }
-
-    /// Has the producers written down, where the log is durable and it is time for it.
-    pub(in crate::storage) fn store_producers(&mut self) {
-        if self.context.are_snapshots_paused.get() {
-            return;
-        }
-        if (self.snapshots.is_due || self.snapshots.bytes >= INTERVAL_BYTES) && !self.is_dirty() {
-            self.snapshots.is_due = false;
-            self.take_producers_below(self.marks.next());
-        }
-        let durable = self.marks.durable().offset;
-        self.snapshots.begin(&self.context.fs, &self.dir, durable);
-    }
-
     /// Whether the file knows who sent the batches below the offset, where a sealed segment ends: once that is gone, nothing else does. Begins what is missing
     /// for it, and does not wait.
     pub(in crate::storage) fn has_stored_producers(&mut self, below: i64) -> bool {
-        self.store_producers();
+        self.producer_state().store_if_due();
         while !self.snapshots.taken.is_empty() && !self.snapshots.is_writing() {
             // The sync of the last sealed segment leads to it. If no sync were running on return,
             // retention would give up until its next pass.
@@ -256,11 +182,11 @@ impl<F: Fs> Log<F> {
         if !self.segments.active.buffer.is_empty() || self.sync_written().is_err() {
             return false;
         }
-        let mut written = self.write_snapshot();
+        let mut written = self.producer_state().store_now();
         if written.as_ref().is_err_and(Error::is_disk_full) {
             self.drop_doomed_indexes(below);
             let freed = self.context.checkpoints.remove_spare();
-            written = freed.and_then(|()| self.write_snapshot());
+            written = freed.and_then(|()| self.producer_state().store_now());
         }
         if let Err(error) = &written {
             log::error!(
@@ -269,65 +195,6 @@ impl<F: Fs> Log<F> {
             );
         }
         written.is_ok()
-    }
-
-    /// Writes a snapshot at once. The whole log is durable.
-    fn write_snapshot(&mut self) -> Result<(), Error> {
-        if self.in_doubt().is_some() {
-            return Ok(());
-        }
-        self.snapshots.supersede();
-        let end = self.marks.next();
-        let written = write(&self.context.fs, &self.dir, &self.snapshot(end));
-        self.snapshots.note_written(end, &written);
-        written
-    }
-
-    /// Whether the disk is busy with the file.
-    pub(crate) fn is_storing_producers(&mut self) -> bool {
-        self.snapshots.is_writing()
-    }
-
-    /// After [`Log::begin_close`]: writes the last snapshot to its temporary file, without a sync. The caller syncs the file system before
-    /// [`Log::end_close`] renames it, and again afterwards. Returns whether it wrote one.
-    pub(crate) fn stage_snapshot(&mut self) -> bool {
-        if !self.health.takes_appends() || self.in_doubt().is_some() || !self.snapshots.supersede()
-        {
-            return false;
-        }
-        let staged = stage(
-            &self.context.fs,
-            &self.dir,
-            &self.snapshot(self.marks.next()),
-        );
-        self.snapshots.is_staged = staged.is_ok();
-        // `close_producers` repeats it, and reports the failure.
-        self.snapshots.bytes = u64::from(staged.is_err());
-        staged.is_ok()
-    }
-
-    /// Writes the last snapshot; everything else is durable. `is_synced` says that a staged one is too.
-    pub(super) fn close_producers(&mut self, is_synced: bool) {
-        let is_staged = std::mem::take(&mut self.snapshots.is_staged);
-        let (fs, dir) = (&self.context.fs, &self.dir);
-        if is_staged && is_synced && fs.rename(&temporary(dir), &dir.join(PRODUCERS)).is_ok() {
-            return;
-        }
-        if self.snapshots.supersede() || is_staged {
-            // The failure is logged, and only makes the next startup read more.
-            drop(self.write_snapshot());
-        }
-    }
-
-    /// The write buffer, of so many bytes, is in the files.
-    pub(super) fn confirm_producers(&mut self, bytes: u64) {
-        self.producers.confirm();
-        self.producers
-            .transactions
-            .write_indexes(&self.context, &self.dir);
-        if self.segments.active.layout == Layout::V3 {
-            self.snapshots.bytes += bytes;
-        }
     }
 }
 
@@ -346,7 +213,7 @@ pub fn producers_fault<F: Fs>(fs: &F, dir: &Path) -> io::Result<Option<&'static 
 }
 
 /// Not `tmp`, which the event loop may be using.
-fn temporary(dir: &Path) -> PathBuf {
+pub(super) fn temporary(dir: &Path) -> PathBuf {
     segment_file(dir, 0, "producers.cleaned")
 }
 
@@ -372,7 +239,7 @@ fn write_indexes<F: Fs>(
     Ok(())
 }
 
-fn stage<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
+pub(super) fn stage<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     write_indexes(fs, dir, snapshot, |_| Ok(()))?;
     let path = temporary(dir);
     fs.open(&path, OpenMode::CreateNew)
@@ -380,7 +247,7 @@ fn stage<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
         .map_err(Error::io("write", &path))
 }
 
-fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
+pub(super) fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     write_indexes(fs, dir, snapshot, |file| {
         file.sync_data().and_then(|()| fs.sync_dir(dir))
     })?;

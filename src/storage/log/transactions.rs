@@ -28,8 +28,7 @@ impl<F: Fs> Log<F> {
     /// any, no producer snapshot is written: it would pass for proof of an outcome.
     #[inline]
     pub(crate) fn in_doubt(&self) -> Option<Range<i64>> {
-        let offsets = self.producers.transactions.in_doubt.as_ref()?;
-        (self.earliest < offsets.end).then(|| offsets.start.max(self.earliest)..offsets.end)
+        self.producers.transactions.in_doubt_from(self.earliest)
     }
 
     /// The offset at which a reader with this isolation level stops.

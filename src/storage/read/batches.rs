@@ -70,7 +70,7 @@ impl<F: Fs> Log<F> {
         let batches = match self.read_stored(offset..end, limits, Protocol::Kafka)? {
             RangeRead::Batches { range, offsets } => {
                 if isolation == Isolation::Committed && offsets.end > offset {
-                    aborted = self.aborted_in(offset, offsets.end)?;
+                    aborted = self.txn_indexes().aborted_in(offset, offsets.end)?;
                 }
                 BatchRun {
                     piece: Some(Piece::File(range)),

@@ -70,7 +70,7 @@ impl<F: Fs> Log<F> {
             .filter(|open| open.first_offset <= offset);
         let is_aborted = AbortFilter::default()
             .is_aborted(self, &head)
-            .map_err(|error| self.aborts_error(error))?;
+            .map_err(|error| self.txn_indexes().error(error))?;
         let state = is_aborted.then_some("aborted").or(open.map(|_| "open"));
         Ok((state, entry.last_offset))
     }
@@ -115,7 +115,7 @@ impl<F: Fs> Log<F> {
                     Some(head) if head.attributes.is_control() => true,
                     Some(head) if isolation == Isolation::Committed => filter
                         .is_aborted(self, &head)
-                        .map_err(|error| self.aborts_error(error))?,
+                        .map_err(|error| self.txn_indexes().error(error))?,
                     _ => false,
                 };
             let mut first = head.map_or(end - 1, |head| head.base_offset);
@@ -140,7 +140,12 @@ impl<F: Fs> Log<F> {
         let Some((mut offset, _)) = found else {
             return Ok(None);
         };
-        if isolation == Isolation::Uncommitted || self.aborted_in(offset, offset + 1)?.is_empty() {
+        if isolation == Isolation::Uncommitted
+            || self
+                .txn_indexes()
+                .aborted_in(offset, offset + 1)?
+                .is_empty()
+        {
             return Ok(found);
         }
         while offset < end {

@@ -100,21 +100,21 @@ impl<F: Fs> Opening<'_, F> {
         }
         if has_txn_index
             && may_write
-            && let Err(error) = log.truncate_txn_indexes()
+            && let Err(error) = log.txn_indexes().truncate()
         {
             log::warn!(
                 "{}: a transaction index could not be truncated: {error}",
                 self.dir.display()
             );
         }
-        log.count_recovered_producers();
+        log.producer_state().count_recovered();
         // A replayed producer gets the time of its segment's last append, so without a new
         // snapshot every crash would renew it.
         log.snapshots.is_stale = log.snapshots.bytes > 0 && log.producer_count() > 0;
         log.drop_obsolete_aborts();
         // Retention may delete the replayed segments next.
         if replay_from < log.segments.active.base && log.marks.is_durable() && may_write {
-            log.take_recovered_producers();
+            log.producer_state().snapshot_after_recovery();
         }
         Ok(())
     }

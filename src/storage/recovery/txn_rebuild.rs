@@ -73,7 +73,7 @@ impl<F: Fs> Log<F> {
                 if self.health.may_change_files() {
                     transactions.write_indexes(&self.context, &self.dir);
                     self.snapshots.note_rebuilt(base);
-                    self.store_producers();
+                    self.producer_state().store_if_due();
                 }
                 log::warn!("{} was rebuilt from the log", path.display());
             }
@@ -138,7 +138,9 @@ impl Rebuild {
                 && old.replay_from >= log.segments.first_base()
                 && !may_have_gaps
         }) {
-            return Err(log.aborts_error(io::Error::other("an aborted transaction is missing")));
+            return Err(log
+                .txn_indexes()
+                .error(io::Error::other("an aborted transaction is missing")));
         }
         Ok(())
     }

@@ -160,6 +160,13 @@ impl Transactions {
         *all = all.start.min(offsets.start)..all.end.max(offsets.end);
     }
 
+    /// The offsets in doubt that are not below the log start.
+    #[inline]
+    pub(in crate::storage) fn in_doubt_from(&self, log_start: i64) -> Option<Range<i64>> {
+        let offsets = self.in_doubt.as_ref()?;
+        (log_start < offsets.end).then(|| offsets.start.max(log_start)..offsets.end)
+    }
+
     /// Separates a transaction in doubt from its producer's next one.
     pub(in crate::storage) fn close_without_outcome(&mut self, producer_id: i64) {
         if let Some(open) = self.open.remove(&producer_id) {
