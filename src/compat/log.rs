@@ -3,9 +3,27 @@
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::storage::cleaner::{CleanProgress, Cleaning, Replaced};
-use crate::storage::{BatchLimits, Batches, Error, Fetched, Log};
+use crate::storage::{BatchLimits, Batches, Error, Fetched, Log, LogConfig, LogSettings};
 
 impl<F: Fs> Log<F> {
+    /// Replaces the configs. The next decision uses them, and compaction tries again where damage
+    /// stopped it.
+    pub fn set_config(&mut self, config: LogConfig) {
+        self.set_settings(LogSettings {
+            released: config,
+            ..*self.settings()
+        });
+    }
+
+    /// Writes, syncs, and trims the indexes. Afterwards the recovery point equals the log end.
+    ///
+    /// # Errors
+    /// What failed first; the stop is then not clean.
+    pub fn close(&mut self) -> Result<(), Error> {
+        self.begin_close()?;
+        self.end_close(false)
+    }
+
     /// Committed records from `offset` on: at most `max_bytes`, but at least one record. Record
     /// formats 1 and 2 come as they are stored, up to the end of their segment or any damage. So does
     /// format 3 if the reader `takes_batches`, and the first batch may then begin before `offset`.

@@ -1,7 +1,20 @@
-//! The log engine: a partition is a [`Log`], a row of append-only segments.
+//! The log engine: a partition is a [`Log`], a sequence of append-only segments.
 //!
-//! An offset is found by the floor of the segments' base offsets, a lower bound over the mapped sparse index, and a scan of
-//! less than one interval. The engine takes bytes and the time as a value, and never sees a socket or a clock.
+//! An offset is found by a floor map from base offset to segment, a binary search over the mapped
+//! sparse index, and a short scan (`read/lookup.rs`). The engine is given bytes and the time, and
+//! never sees a socket or a clock.
+//!
+//! Read the folders in this order. The `mod.rs` of each names its files.
+//!
+//! | Folder | Job | In Kafka |
+//! |---|---|---|
+//! | `log` | appends, rolls and syncs | `UnifiedLog`, `LogSegments` |
+//! | `read` | lookups and reads | `LocalLog.read` |
+//! | `segment` | one segment and its indexes | `LogSegment`, `OffsetIndex`, `TimeIndex` |
+//! | `recovery` | opening a log, also after a crash | `LogLoader` |
+//! | `cleanup` | retention and compaction | `LogCleaner` |
+//! | `journal` | copies of small appends, so that one sync covers many partitions | |
+//! | `data_dir` | checkpoints, topics and all other files | `LogManager` |
 //!
 //! Its rules, each with a test:
 //!

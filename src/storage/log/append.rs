@@ -7,7 +7,8 @@ use std::ops::RangeInclusive;
 use crate::fs::Fs;
 use crate::record::{Batch, Record};
 
-use super::{Log, WRITE_BUFFER_BYTES};
+use super::Log;
+use super::write::WRITE_BUFFER_BYTES;
 use crate::storage::{Error, FsyncPolicy};
 
 impl<F: Fs> Log<F> {
@@ -43,14 +44,6 @@ impl<F: Fs> Log<F> {
         self.encoder().put_record(&record, bytes, now_ms);
         self.spill_if_full()?;
         Ok(offset)
-    }
-
-    #[inline]
-    pub(super) fn spill_if_full(&mut self) -> Result<(), Error> {
-        if self.segments.active.buffer.len() >= WRITE_BUFFER_BYTES {
-            self.spill()?;
-        }
-        Ok(())
     }
 
     /// Appends records one after the other, as [`Log::append`] would, until one is refused. Returns how many were appended, and the error

@@ -7,9 +7,10 @@ use crate::format::Layout;
 use crate::format::batch::BatchHead;
 use crate::fs::Fs;
 
+use super::Log;
 use super::producers::transactions::TxnEvent;
 use super::producers::{Admission, Producers, Sequence};
-use super::{Log, WRITE_BUFFER_BYTES};
+use super::write::WRITE_BUFFER_BYTES;
 use crate::storage::{Error, LogConfig, LogContext, TimestampType};
 
 /// Where a producer's batch is in the log.

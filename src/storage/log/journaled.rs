@@ -94,7 +94,7 @@ impl<F: Fs> Log<F> {
         if !self.health.takes_appends() {
             return Err(self.refusal());
         }
-        self.synced(self.segments.active.log.sync_data())?;
+        self.check_data_sync(self.segments.active.log.sync_data())?;
         self.note_replayed();
         Ok(())
     }
@@ -144,10 +144,10 @@ impl<F: Fs> Log<F> {
         if target.log != self.id || !self.health.takes_appends() {
             return Ok(());
         }
-        self.synced(result)?;
+        self.check_data_sync(result)?;
         if target.end == self.marks.written() && self.needs_only_active_sync() {
-            self.conclude_sync(self.segments.active.log.confirm_sync())?;
-            self.note_durable();
+            self.finish_active_sync(self.segments.active.log.confirm_sync())?;
+            self.advance_checkpoints();
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl<F: Fs> Log<F> {
             return self.sync_journaled();
         }
         self.note_rest()?;
-        self.synced(result)?;
+        self.check_data_sync(result)?;
         self.marks.note_synced(target.end);
         Ok(())
     }

@@ -1,4 +1,6 @@
-//! Rolling: sealing the active segment and opening the next. A batch that fails after a roll is undone here.
+//! Rolls: seals the active segment, and opens the next. `Active::must_roll_for` decides when.
+//!
+//! Several records that are appended as one may span a roll. If they fail, the roll is undone here.
 
 #![forbid(unsafe_code)]
 
@@ -8,7 +10,7 @@ use crate::format::Layout;
 use crate::fs::{Fs, OpenMode};
 
 use super::Log;
-use super::index_syncs::{IndexSyncs, sync_indexes};
+use super::index_syncs::{FailedIndexes, IndexSyncs, sync_indexes};
 use super::marks::Mark;
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::{Active, Extent};
@@ -30,6 +32,14 @@ pub(in crate::storage) struct Savepoint {
     next_offset: i64,
 }
 
+/// A new segment, and the results of sealing the one before it.
+struct Successor<F: Fs> {
+    segment: Active<F>,
+    time_index_checksum: u32,
+    /// `None` if the sealed segment's indexes have not been synced yet.
+    failed_indexes: Option<FailedIndexes>,
+}
+
 impl<F: Fs> Log<F> {
     /// The state of the log now. The write buffer is empty.
     pub(in crate::storage) fn savepoint(&self) -> Savepoint {
@@ -42,72 +52,38 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Seals the active segment and opens a new one for the next offset. The write buffer is empty. With `is_final` the roll is recorded at
-    /// once; a batch calls [`Log::after_rolls`] once at its end.
+    /// Seals the active segment, and opens a new one for the next offset. The write buffer is empty.
+    /// Without `is_final`, the roll can be undone, and the caller calls [`Log::after_rolls`] later.
     ///
     /// # Errors
     /// The active segment is still the same, unless a sync after the roll found the disk full.
     pub(in crate::storage) fn roll(&mut self, now_ms: i64, is_final: bool) -> Result<(), Error> {
-        let base = self.segments.active.base;
-        let extent = self.segments.active.written;
-        let next_base = self.marks.next();
+        let (base, next_base) = (self.segments.active.base, self.marks.next());
         if base == next_base {
             // An empty segment already has the name of the next offset.
             return Ok(());
         }
-        let path = segment_file(&self.dir, base, "log");
-        let is_always = self.context.fsync == FsyncPolicy::Always;
         self.sync_before_roll()?;
         self.create_txn_index()?;
-        // Nothing is changed yet if a file at rest cannot be opened.
-        let opened = self
+        let successor = self.seal_and_create(now_ms)?;
+        let sealed = self
             .segments
-            .active
-            .hold_open()
-            .map_err(Error::io("open", &path))?;
-        let created = self
-            .segments
-            .active
-            .seal()
-            .map_err(Error::io("seal", &path))
-            .and_then(|checksum| {
-                // Automatic segments roll often. The roll then waits only once for their indexes
-                // and the directory.
-                let index_syncs = (is_always && self.config.has_automatic_segments)
-                    .then(|| IndexSyncs::spawn(&self.context.fs, &self.segments.active))
-                    .flatten();
-                Ok((self.create_segment(now_ms)?, checksum, index_syncs))
-            });
-        let (mut active, checksum, index_syncs) = match created {
-            Ok(created) => created,
-            Err(error) => {
-                if let Err(error) = self.segments.active.cut_back(extent, &self.config) {
-                    self.turn_read_only("reopen the active segment after a failed roll", &error);
-                }
-                return Err(error);
-            }
-        };
-        let failed_indexes = index_syncs.map(IndexSyncs::wait);
-        drop(opened);
-        std::mem::swap(&mut self.segments.active, &mut active);
+            .roll(successor.segment, successor.time_index_checksum);
         log::info!(
-            "{} rolled: segment={base} bytes={} next={}",
+            "{} rolled: segment={base} bytes={} next={next_base}",
             self.label(),
-            extent.bytes,
-            next_base
+            sealed.written.bytes
         );
-        self.segments
-            .insert(base, extent.bytes, active.last_append_ms);
-        let times = self.segments.append_times();
-        times.set_index_checksum(base, (extent.bytes, checksum));
         self.update_size_limit();
         self.marks.note_written(next_base, 0);
-        if is_always {
-            let failed = failed_indexes.unwrap_or_else(|| sync_indexes(&active));
+        if self.context.fsync == FsyncPolicy::Always {
+            let failed = successor
+                .failed_indexes
+                .unwrap_or_else(|| sync_indexes(&sealed));
             self.drop_failed_indexes(base, failed);
             self.marks.note_durable();
         } else {
-            self.unsynced.push(active, next_base);
+            self.unsynced.push(sealed, next_base);
         }
         if is_final {
             self.after_rolls();
@@ -116,6 +92,34 @@ impl<F: Fs> Log<F> {
             }
         }
         Ok(())
+    }
+
+    /// The part of a roll that changes files. After an error, the active segment is as it was, or
+    /// else the log is read-only.
+    fn seal_and_create(&mut self, now_ms: i64) -> Result<Successor<F>, Error> {
+        let active = &mut self.segments.active;
+        let (extent, path) = (active.written, segment_file(&self.dir, active.base, "log"));
+        // Nothing has changed yet if one of the files cannot be opened.
+        let _files = active.hold_open().map_err(Error::io("open", &path))?;
+        let sealed = active.seal().map_err(Error::io("seal", &path));
+        // Automatic segments roll often, so they wait only once, for their indexes and the directory.
+        let syncs_indexes =
+            self.context.fsync == FsyncPolicy::Always && self.config.has_automatic_segments;
+        let created = sealed.and_then(|time_index_checksum| {
+            let spawn = || IndexSyncs::spawn(&self.context.fs, &self.segments.active);
+            let index_syncs = syncs_indexes.then(spawn).flatten();
+            Ok(Successor {
+                segment: self.create_segment(now_ms)?,
+                time_index_checksum,
+                failed_indexes: index_syncs.map(IndexSyncs::wait),
+            })
+        });
+        if created.is_err()
+            && let Err(error) = self.segments.active.cut_back(extent, &self.config)
+        {
+            self.turn_read_only("reopen the active segment after a failed roll", &error);
+        }
+        created
     }
 
     fn sync_before_roll(&mut self) -> Result<(), Error> {
@@ -133,8 +137,9 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Writes down rolls: the times of last appends and the recovery point. A failure is no harm: both may lag behind. Where rolls sync
-    /// nothing, [`Log::background`] does this, unless too many segments wait.
+    /// Stores what changes with a roll: the producer snapshot, `append-times` and the recovery point.
+    /// A failure does no harm, because these files may lag. Unless `--fsync` is `always`,
+    /// [`Log::background`] syncs the sealed segment and stores them later, if few segments wait.
     pub(in crate::storage) fn after_rolls(&mut self) {
         self.producer_state().snapshot_after_roll();
         self.producer_state().store_if_due();

@@ -179,7 +179,17 @@ impl<F: Fs> Segments<F> {
         }
     }
 
-    /// Adds a segment that a roll has sealed, or that compaction has written.
+    /// Makes `next` the active segment. Returns the previous one, which now counts as sealed.
+    pub(super) fn roll(&mut self, next: Active<F>, time_index_checksum: u32) -> Active<F> {
+        let sealed = std::mem::replace(&mut self.active, next);
+        let (base, bytes) = (sealed.base, sealed.written.bytes);
+        self.insert(base, bytes, sealed.last_append_ms);
+        self.append_times
+            .set_index_checksum(base, (bytes, time_index_checksum));
+        sealed
+    }
+
+    /// Adds a sealed segment, or replaces the one with that base.
     pub(in crate::storage) fn insert(&mut self, base: i64, bytes: u64, last_append_ms: i64) {
         self.put(base, bytes);
         self.append_times.insert(base, last_append_ms);
