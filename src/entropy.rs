@@ -14,13 +14,22 @@ pub(crate) fn fill(bytes: &mut [u8]) -> io::Result<()> {
     getrandom::fill(bytes).map_err(io::Error::other)
 }
 
-/// The id of this process.
-pub(crate) fn process_id() -> u32 {
+/// Whether this thread runs a simulation.
+pub(crate) fn is_simulated() -> bool {
     #[cfg(test)]
     if SEEDED.with_borrow(Option::is_some) {
-        return 1;
+        return true;
     }
-    std::process::id()
+    false
+}
+
+/// The id of this process.
+pub(crate) fn process_id() -> u32 {
+    if is_simulated() {
+        1
+    } else {
+        std::process::id()
+    }
 }
 
 #[cfg(test)]

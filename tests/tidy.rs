@@ -54,7 +54,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("compat", &["api", "broker", "format", "fs", "record", "storage"]),
     ("config", &["api", "broker", "storage"]),
     ("registry", &["api", "auth", "broker", "format", "fs", "json", "record", "schema"]),
-    ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "page", "protocol", "record", "registry", "schema", "search", "sys", "tls"]),
+    ("session", &["addr", "api", "auth", "broker", "clock", "entropy", "format", "fs", "json", "outbox", "page", "protocol", "record", "registry", "schema", "search", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("kafka_client", &["addr", "api", "auth", "client", "protocol"]),
