@@ -15,6 +15,8 @@ mod features;
 mod packages;
 #[path = "tidy/plurals.rs"]
 mod plurals;
+#[path = "tidy/readable.rs"]
+mod readable;
 #[path = "tidy/rooms.rs"]
 mod rooms;
 
