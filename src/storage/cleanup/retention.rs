@@ -208,7 +208,7 @@ impl<F: Fs> Log<F> {
 
     fn roll_now(&mut self, now_ms: i64) -> Result<(), Error> {
         self.write()?;
-        self.roll(now_ms, true)?;
+        self.roll(now_ms)?;
         self.publish();
         Ok(())
     }

@@ -39,7 +39,11 @@ impl<F: Fs> Log<F> {
             .must_roll_for(offset, record.timestamp, bytes, &self.config)
         {
             self.write()?;
-            self.roll(now_ms, is_final)?;
+            if is_final {
+                self.roll(now_ms)?;
+            } else {
+                self.roll_provisionally(now_ms)?;
+            }
         }
         self.encoder().put_record(&record, bytes, now_ms);
         self.spill_if_full()?;

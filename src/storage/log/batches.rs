@@ -102,7 +102,7 @@ impl<F: Fs> Log<F> {
             .must_roll_for(last, timestamp, head.length, &self.config)
         {
             self.write()?;
-            self.roll(now_ms, true)?;
+            self.roll(now_ms)?;
         }
         self.encoder().put_batch(batch, head, create_time, now_ms);
         let event = TxnEvent::of(head, batch, self.segments.active.base, first);

@@ -9,11 +9,14 @@
 //! | durable | [`Log::sync`] syncs that file, or the journal stores a copy | `sync.rs`, `journaled.rs` |
 //! | published | [`Log::publish`] raises the high watermark | `sync.rs` |
 //!
+//! The broker takes the last three steps once in each turn of its loop (`broker/write/flush.rs`).
+//! A Kafka producer's append begins in `batches.rs`, and one of single records in `append.rs`.
+//!
 //! Read `segments.rs` and `marks.rs` first, and then those files. The others are:
 //!
 //! | Subject | Files |
 //! |---|---|
-//! | starting a new segment | `roll.rs`, `sizing.rs`, `unsynced.rs`, `index_syncs.rs` |
+//! | starting a new segment | `roll.rs`, `sizing.rs`, `unsynced.rs`, `index_syncs.rs`, `undo.rs` |
 //! | idempotence and transactions | `producer_state.rs`, `producers.rs`, `snapshots.rs`, `transactions.rs`, `aborts.rs` |
 //! | failures | `health.rs`, `indexes.rs`, `torn_end.rs` |
 //! | state for `read` | `trust.rs`, `residency.rs`, `in_use.rs` |
@@ -46,6 +49,7 @@ mod sync;
 pub(super) mod torn_end;
 mod transactions;
 pub(super) mod trust;
+mod undo;
 pub(super) mod unsynced;
 mod write;
 

@@ -1,19 +1,21 @@
 //! Rolls: seals the active segment, and opens the next. `Active::must_roll_for` decides when.
 //!
-//! Several records that are appended as one may span a roll. If they fail, the roll is undone here.
+//! | Synced | Under `--fsync always` | Otherwise |
+//! |---|---|---|
+//! | the sealed `.log` file | before the roll | later, in the background (`unsynced.rs`) |
+//! | the name of the new segment | when it is created | later, before any records |
+//! | the sealed indexes | after the roll, or together with that name | later, with their `.log` file |
 
 #![forbid(unsafe_code)]
 
 use std::io;
 
-use crate::format::Layout;
-use crate::fs::{Fs, OpenMode};
+use crate::fs::Fs;
 
 use super::Log;
 use super::index_syncs::{FailedIndexes, IndexSyncs, sync_indexes};
-use super::marks::Mark;
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
-use crate::storage::segment::active::{Active, Extent};
+use crate::storage::segment::active::Active;
 use crate::storage::{Error, FsyncPolicy};
 
 /// So many sealed segments may wait for their sync; a further roll syncs the oldest itself.
@@ -21,16 +23,6 @@ const UNSYNCED_SEGMENTS_MAX: usize = 4;
 
 /// The same for automatic segments, of which this many hold about as much as four full ones.
 const UNSYNCED_AUTOMATIC_SEGMENTS_MAX: usize = 32;
-
-/// The state of the log before a batch that rolls, to return to if it fails.
-#[derive(Debug)]
-pub(in crate::storage) struct Savepoint {
-    pub(super) base: i64,
-    extent: Extent,
-    layout: Layout,
-    must_roll: bool,
-    next_offset: i64,
-}
 
 /// A new segment, and the results of sealing the one before it.
 struct Successor<F: Fs> {
@@ -41,27 +33,26 @@ struct Successor<F: Fs> {
 }
 
 impl<F: Fs> Log<F> {
-    /// The state of the log now. The write buffer is empty.
-    pub(in crate::storage) fn savepoint(&self) -> Savepoint {
-        Savepoint {
-            base: self.segments.active.base,
-            extent: self.segments.active.written,
-            layout: self.segments.active.layout,
-            must_roll: self.segments.active.must_roll,
-            next_offset: self.marks.next(),
-        }
-    }
-
     /// Seals the active segment, and opens a new one for the next offset. The write buffer is empty.
-    /// Without `is_final`, the roll can be undone, and the caller calls [`Log::after_rolls`] later.
     ///
     /// # Errors
     /// The active segment is still the same, unless a sync after the roll found the disk full.
-    pub(in crate::storage) fn roll(&mut self, now_ms: i64, is_final: bool) -> Result<(), Error> {
+    pub(in crate::storage) fn roll(&mut self, now_ms: i64) -> Result<(), Error> {
+        if self.roll_provisionally(now_ms)? {
+            self.after_rolls();
+            if self.health.waits_for_room() {
+                return Err(self.refusal());
+            }
+        }
+        Ok(())
+    }
+
+    /// A roll that can be undone until [`Log::after_rolls`]. Returns whether there was one.
+    pub(super) fn roll_provisionally(&mut self, now_ms: i64) -> Result<bool, Error> {
         let (base, next_base) = (self.segments.active.base, self.marks.next());
         if base == next_base {
             // An empty segment already has the name of the next offset.
-            return Ok(());
+            return Ok(false);
         }
         self.sync_before_roll()?;
         self.create_txn_index()?;
@@ -85,13 +76,7 @@ impl<F: Fs> Log<F> {
         } else {
             self.unsynced.push(sealed, next_base);
         }
-        if is_final {
-            self.after_rolls();
-            if self.health.waits_for_room() {
-                return Err(self.refusal());
-            }
-        }
-        Ok(())
+        Ok(true)
     }
 
     /// The part of a roll that changes files. After an error, the active segment is as it was, or
@@ -102,7 +87,8 @@ impl<F: Fs> Log<F> {
         // Nothing has changed yet if one of the files cannot be opened.
         let _files = active.hold_open().map_err(Error::io("open", &path))?;
         let sealed = active.seal().map_err(Error::io("seal", &path));
-        // Automatic segments roll often, so they wait only once, for their indexes and the directory.
+        // Segments of automatic size (`sizing.rs`) roll often. Their indexes are synced while the new
+        // segment is created, so that the roll waits for the disk only once.
         let syncs_indexes =
             self.context.fsync == FsyncPolicy::Always && self.config.has_automatic_segments;
         let created = sealed.and_then(|time_index_checksum| {
@@ -152,8 +138,8 @@ impl<F: Fs> Log<F> {
             self.write_append_times_if_due();
             self.raise_recovery_point();
             let checkpoints = &self.context.checkpoints;
-            // Not in the middle of a start: what other logs have changed may not be durable yet.
-            // Automatic segments roll often, so they leave this to the broker's next checkpoint.
+            // During startup, what other logs have changed may not be durable yet. Segments of
+            // automatic size roll often, so they leave this to the broker's next checkpoint.
             if !self.context.syncs_at_once()
                 && !self.config.has_automatic_segments
                 && let Err(error) =
@@ -192,7 +178,7 @@ impl<F: Fs> Log<F> {
         result
     }
 
-    /// Removes the files of a segment that could not be opened or whose batch failed. Returns whether there were any. After an error no
+    /// Removes the files of a segment that could not be opened or whose append failed. Returns whether there were any. After an error no
     /// record may be appended: the next start would take the segment for a real one.
     pub(in crate::storage) fn remove_segment(&self, base: i64) -> io::Result<bool> {
         let mut was_there = false;
@@ -205,69 +191,5 @@ impl<F: Fs> Log<F> {
             }
         }
         Ok(was_there)
-    }
-
-    /// Undoes a batch: removes the segments it opened, youngest first, and makes the one it began in active again, cut back.
-    pub(in crate::storage) fn go_back(&mut self, savepoint: &Savepoint, now_ms: i64) {
-        self.segments.active.open_batch = None;
-        self.segments.active.buffer.clear();
-        if let Err(error) = self.reopen_savepoint(savepoint, now_ms) {
-            self.turn_read_only("rolling back a failed batch", &error);
-        }
-        self.marks.cut_back(Mark {
-            offset: savepoint.next_offset,
-            base: savepoint.base,
-            position: savepoint.extent.bytes,
-        });
-    }
-
-    fn reopen_savepoint(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
-        let end = self.marks.written().offset;
-        if !self.health.takes_appends() && end > self.segments.active.base {
-            // A failed roll may have left its segment.
-            self.remove_segment(end)?;
-            self.context.fs.sync_dir(&self.dir)?;
-        }
-        if self.segments.active.base == savepoint.base {
-            return self
-                .segments
-                .active
-                .cut_back(savepoint.extent, &self.config);
-        }
-        let handle = self.unsynced.take_from(savepoint.base);
-        let files = &self.context.files;
-        let log = match handle {
-            Some(log) => log,
-            None => Active::open_log(files, &self.dir, savepoint.base, OpenMode::Write)?,
-        };
-        let times = self.segments.append_times();
-        let last_append_ms = times.get(savepoint.base).unwrap_or(now_ms);
-        // Whatever fails from here on, readers go on with what is left of the segment.
-        self.context.handles.forget(self.id, savepoint.base);
-        let bytes = savepoint.extent.bytes;
-        self.segments.insert(savepoint.base, bytes, last_append_ms);
-        // Later segments go first, so that an error or a crash leaves no gap.
-        let opened = self.segments.sealed_bases(savepoint.base + 1..);
-        for base in opened.into_iter().chain([self.segments.active.base]).rev() {
-            self.forget_segment(base);
-            self.remove_segment(base)?;
-        }
-        self.context.fs.sync_dir(&self.dir)?;
-        log.set_len(bytes)?;
-        log.sync_data()?;
-        self.segments.active = Active::open(
-            &self.context.files,
-            &self.dir,
-            savepoint.base,
-            log,
-            &self.config,
-            savepoint.extent,
-            savepoint.layout,
-            last_append_ms,
-        )?;
-        self.segments.active.must_roll = savepoint.must_roll;
-        self.segments.unseal(savepoint.base);
-        self.update_size_limit();
-        Ok(())
     }
 }

@@ -111,7 +111,7 @@ fn truncate<F: Fs>(log: &mut Log<F>, syncs: bool) -> Result<(), Error> {
 fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
     log.pending_cut = None;
     if log.segments.active.must_roll {
-        log.roll(now_ms, true)?;
+        log.roll(now_ms)?;
     }
     Ok(())
 }

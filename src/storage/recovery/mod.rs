@@ -277,9 +277,7 @@ impl<'o, F: Fs> Opening<'o, F> {
             // `sync_opened` truncates all logs together.
             Some(_) if self.defers_syncs => Ok(()),
             Some(_) => log.cut_pending(self.now_ms),
-            None if is_empty_below_end && log.segments.active.must_roll => {
-                log.roll(self.now_ms, true)
-            }
+            None if is_empty_below_end && log.segments.active.must_roll => log.roll(self.now_ms),
             None => Ok(()),
         };
         match prepared {
