@@ -1,17 +1,19 @@
 //! The checks that a [`Walk`](super::walk::Walk) omits: the records and leader epoch of a batch.
 //!
-//! Every scan of a segment is a walk, which checks headers, offsets and checksums. Some add a
+//! Every scan that judges a segment is a walk, which checks headers, offsets and checksums. Some add a
 //! [`Verifier`] with a [`Depth`]. The differences are deliberate:
 //!
 //! | Scan | Depth | On damage |
 //! |---|---|---|
-//! | startup, `recovery/scan.rs` | the walk alone | truncates it if a crash explains it |
+//! | startup, `recovery/scan.rs` | the walk alone | truncates it if it may be a torn write |
 //! | backup, `check_records` in `recovery/copy.rs` | the walk alone | reports it |
 //! | scrubber, `read/scrub.rs` | `Epochs` | reports it |
 //! | backup, `is_provably_intact` in `recovery/copy.rs` | `ExactEpochs` | gives up the proof |
 //! | `repair`, `recovery/repair/segment.rs` | `Records` | moves it to a `.damaged` file |
 //! | standby, `recovery/prefix.rs` | `Records` | ends the intact prefix |
 //! | `dump` and `verify`, `dump/segment.rs` | `Records`, `RecordsAndEpochs` | prints it |
+//!
+//! Reads and compaction decode the records that they use, and stop at those that they cannot decode.
 //!
 //! Startup must not look deeper, because it truncates on its verdict. A batch with a valid checksum
 //! was written completely, whatever its records and epoch are.

@@ -2,6 +2,10 @@
 //!
 //! Nothing here can fail or touches a file. `append.rs` and `batches.rs` have checked the records,
 //! and have rolled if necessary.
+//!
+//! A Kafka producer's batch needs only [`Encoder::put_batch`]. The other methods encode single
+//! records, from the line protocol and the broker itself: as Kafka's record batches (format 3), or in
+//! the broker's own formats 1 and 2.
 
 use super::Log;
 use super::marks::Marks;
@@ -132,6 +136,7 @@ impl<F: Fs> Encoder<'_, F> {
         let start = self.active.buffer.len();
         self.active.buffer.extend_from_slice(batch);
         let stored = self.active.buffer.get_mut(start..).unwrap_or_default();
+        // Sets the base offset and the leader epoch, which the checksum does not cover.
         set_place(stored, first, self.epochs.latest());
         // As in Kafka, the topic decides who sets the timestamps, and the records decide the largest.
         match (self.config.timestamp_type, create_time) {
@@ -142,7 +147,8 @@ impl<F: Fs> Encoder<'_, F> {
                 }
             }
             (TimestampType::CreateTime, None) => {
-                // All records have this delta, normally 0.
+                // The producer has set no timestamps. The base timestamp is chosen so that all
+                // records, which have this delta from it, get `now_ms`.
                 let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
                 set_first_time(stored, now_ms.wrapping_sub(delta));
                 if delta != 0 {
@@ -196,7 +202,7 @@ impl<F: Fs> Encoder<'_, F> {
         (count, None)
     }
 
-    /// A fast path for the line protocol's packed records, which record format 2 copies as they are.
+    /// A fast path for the line protocol's `Batch` of packed records, which format 2 copies as they are.
     /// They are added in runs, of which only the first record may get an index entry.
     pub(super) fn put_packed(&mut self, batch: &Batch<'_>, now_ms: i64) {
         self.begin(now_ms);

@@ -33,8 +33,8 @@ impl<F: Fs> Log<F> {
             self.context.handles.forget(self.id, base);
         }
         let name = self.sealed_name(base);
-        let rebuild = || SealedFiles::rebuild(&self.context.fs, &name);
-        let rebuilt = self.context.files.with_descriptors(rebuild);
+        let attempt = || SealedFiles::rebuild(&self.context.fs, &name);
+        let rebuilt = self.context.files.with_descriptors(attempt);
         let result = if is_active {
             let counts = rebuilt.map(|files| (files.index.len(), files.time.len()));
             // After a failure the old entries stay, and lookups skip the wrong ones as before.

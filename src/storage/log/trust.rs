@@ -50,7 +50,9 @@ impl CheckAhead {
 
 /// The checks of one log, oldest first.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct ChecksAhead(pub(in crate::storage) Vec<CheckAhead>);
+pub(in crate::storage) struct ChecksAhead {
+    pub(in crate::storage) checks: Vec<CheckAhead>,
+}
 
 impl ChecksAhead {
     /// Expects a read of these bytes, which begin at `offset`.
@@ -68,17 +70,17 @@ impl ChecksAhead {
 
     /// Returns the index of the new check.
     fn add(&mut self, base: i64, bytes: Range<u64>, offset: i64, now_ms: u64) -> usize {
-        if self.0.len() == READERS_MAX {
-            self.0.remove(0);
+        if self.checks.len() == READERS_MAX {
+            self.checks.remove(0);
         }
-        self.0.push(CheckAhead {
+        self.checks.push(CheckAhead {
             base,
             bytes: bytes.start..bytes.start,
             offsets: offset..offset,
             stop: bytes.end.min(bytes.start + CHECK_BYTES_MAX),
             planned_ms: now_ms,
         });
-        self.0.len() - 1
+        self.checks.len() - 1
     }
 
     /// The index of the check from `first` up to the position `stop`, which is added or extended.
@@ -88,7 +90,7 @@ impl ChecksAhead {
         stop: u64,
         now_ms: u64,
     ) -> usize {
-        self.0.retain(|check| check.is_current(now_ms));
+        self.checks.retain(|check| check.is_current(now_ms));
         let Some(index) = self.index_of(first.base, first.position) else {
             return self.add(
                 first.base,
@@ -97,7 +99,7 @@ impl ChecksAhead {
                 now_ms,
             );
         };
-        if let Some(check) = self.0.get_mut(index) {
+        if let Some(check) = self.checks.get_mut(index) {
             check.stop = stop;
         }
         index
@@ -105,7 +107,7 @@ impl ChecksAhead {
 
     fn index_of(&self, base: i64, position: u64) -> Option<usize> {
         let is_there = |check: &CheckAhead| (check.base, check.bytes.start) == (base, position);
-        self.0.iter().position(is_there)
+        self.checks.iter().position(is_there)
     }
 
     /// Whether the batch that begins at this offset has been checked.
@@ -113,7 +115,7 @@ impl ChecksAhead {
     pub(in crate::storage) fn has_checked(&self, offset: i64, now_ms: u64) -> bool {
         let is_checked =
             |check: &CheckAhead| check.offsets.start == offset && check.is_usable(now_ms);
-        self.0.iter().any(is_checked)
+        self.checks.iter().any(is_checked)
     }
 
     /// The position and offset up to which the batches from `position` on have been checked.
@@ -123,14 +125,14 @@ impl ChecksAhead {
         position: u64,
         now_ms: u64,
     ) -> Option<(u64, i64)> {
-        let check = self.0.remove(self.index_of(base, position)?);
+        let check = self.checks.remove(self.index_of(base, position)?);
         let end = (check.bytes.end, check.offsets.end);
         check.is_usable(now_ms).then_some(end)
     }
 
     /// Call this when a segment is removed or replaced.
     pub(in crate::storage) fn clear(&mut self) {
-        self.0.clear();
+        self.checks.clear();
     }
 }
 

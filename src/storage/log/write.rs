@@ -37,6 +37,7 @@ impl<F: Fs> Log<F> {
         }
         self.encoder().close_batch();
         let mut buffer = std::mem::take(&mut self.segments.active.buffer);
+        // Record format 2 gets all its checksums in one pass.
         self.segments.active.layout.seal(&mut buffer);
         let bytes = buffer.len() as u64;
         let result = self
@@ -61,9 +62,11 @@ impl<F: Fs> Log<F> {
 
     fn write_batches(&mut self, batches: &[u8]) -> Result<(), Error> {
         self.context.checkpoints.store_leader_epochs()?;
+        // A file that was closed to save descriptors may have failed its sync meanwhile.
         self.note_rest()?;
         let active = &mut self.segments.active;
         if active.layout == Layout::V3 {
+            // Raises the directory's format, so that no older release takes batches for damage.
             self.context.checkpoints.allow_batches()?;
         }
         let (base, position) = (active.base, active.written.bytes);

@@ -13,30 +13,14 @@ use crate::storage::data_dir::EpochHistory;
 use crate::storage::log::Log;
 use crate::storage::{Aborted, Error, LogConfig, TimestampType};
 
-/// What [`Log::read_batches`] found.
-#[derive(Debug, Default)]
-pub struct Batches {
-    /// Whole batches, one behind another.
-    pub pieces: Vec<Piece>,
-    /// How many offsets they span.
-    pub records: u64,
-    /// Whether more stands behind them, which the limits or the end of a segment keep for the next read.
-    pub has_more: bool,
-}
-
-impl Batches {
-    /// Bytes of all of them.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.pieces.iter().map(Piece::len).sum()
-    }
-}
-
-/// [`Batches`] without the allocation: one read gives at most one piece.
+/// The batches of one partition in a Fetch response.
 #[derive(Debug, Default)]
 pub(crate) struct BatchRun {
+    /// Whole batches: a range of a file, or converted bytes.
     pub(crate) piece: Option<Piece>,
+    /// The number of offsets that they span, which compaction may have left without records.
     pub(crate) records: u64,
+    /// Whether more batches follow, which the limits or the end of a segment have left out.
     pub(crate) has_more: bool,
 }
 
@@ -97,12 +81,12 @@ impl<F: Fs> Log<F> {
             return Ok(BatchRun::default());
         }
         let max_bytes = limits.max_bytes.min(limits.made_bytes);
-        let most = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
-        let (records, _) = self.read_for_conversion(isolation, offset, (u64::MAX, most))?;
+        let read_bytes = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
+        let (records, _) = self.read_for_conversion(isolation, offset, u64::MAX, read_bytes)?;
         let Some(first_offset) = records.iter().next().map(|first| first.offset) else {
             return Ok(BatchRun::gap(offset, end, &self.epochs));
         };
-        let (bytes, next_offset) = to_batches(&records, most, &self.config, &self.epochs);
+        let (bytes, next_offset) = to_batches(&records, read_bytes, &self.config, &self.epochs);
         if !limits.has_to && bytes.len() as u64 > max_bytes {
             return Ok(BatchRun::default());
         }
@@ -150,4 +134,23 @@ pub(super) fn to_batches(
         next_offset = head.last_offset + 1;
     }
     (bytes, next_offset)
+}
+
+/// The result of the released [`Log::read_batches`], which the broker itself does not call.
+#[derive(Debug, Default)]
+pub struct Batches {
+    /// Whole batches, one after another.
+    pub pieces: Vec<Piece>,
+    /// How many offsets they span.
+    pub records: u64,
+    /// Whether more batches follow, which the limits or the end of a segment have left out.
+    pub has_more: bool,
+}
+
+impl Batches {
+    /// Bytes of all of them.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.pieces.iter().map(Piece::len).sum()
+    }
 }

@@ -1,5 +1,8 @@
 //! Checks old batches before they are sent as a file range, which nothing else would decode.
 //!
+//! Kafka sends whatever the file holds. This broker verifies the checksums and leader epochs of all
+//! batches but those of the last 30 to 60 seconds, so that no client receives damage from the disk.
+//!
 //! The lookup checks a range's first batch, and reports damage there. This module checks the rest,
 //! and ends the range before any damage, so that the reader's next request begins with the error.
 

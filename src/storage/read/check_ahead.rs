@@ -1,7 +1,11 @@
-//! Checks a replaying reader's next range in short slices, while the client works on the last one.
+//! Verifies the checksums of the batches that a lagging consumer will fetch next.
 //!
-//! That keeps the check out of the reader's round trip, and lets other clients run in between. A
-//! result serves one read and expires within seconds, so it does not go stale.
+//! Old batches are verified before they are sent (`check.rs`). For a consumer that reads a backlog,
+//! that would add to each round trip, and delay other clients. So it is done early, in short slices,
+//! while the consumer works on its last response.
+//!
+//! A [`CheckAhead`] is the progress for one consumer: the verified `bytes` and `offsets`, and the
+//! position `stop` at which it ends. It serves one read, and expires within seconds.
 
 use std::io;
 
@@ -17,54 +21,59 @@ use crate::storage::segment::walk::Walk;
 use crate::work::Budget;
 
 impl CheckAhead {
-    /// Checks the next slice. At anything that is damaged or not in memory, the check ends early.
+    /// Verifies the next slice.
     fn advance<F: Fs>(&mut self, log: &Log<F>) {
-        let stop = self.stop.min(self.bytes.end + SLICE_BYTES);
-        // An error is left to the read.
-        let _ = log.with_segment(self.base, |segment| self.pass(segment, stop, &log.epochs));
-        if self.bytes.end < stop {
+        let slice_end = self.stop.min(self.bytes.end + SLICE_BYTES);
+        let _ = log.with_segment(self.base, |it| {
+            self.verify_up_to(slice_end, it, &log.epochs)
+        });
+        if self.bytes.end < slice_end {
+            // The next batch is damaged, unreadable or not in memory. Give up, and leave it to the read.
             self.stop = self.bytes.end;
         }
     }
 
-    fn pass<F: Fs>(
+    /// Adds the intact batches that begin before `slice_end`, unless that would wait for the disk.
+    fn verify_up_to<F: Fs>(
         &mut self,
+        slice_end: u64,
         segment: &mut Segment<'_, F>,
-        stop: u64,
         epochs: &EpochHistory,
     ) -> io::Result<()> {
         // The bytes will be sent from the file, so the file is what must be checked.
         segment.window.cached = None;
         let (position, size) = (self.bytes.end, segment.size());
-        if !segment.file.is_cached(position..stop) {
+        if !segment.file.is_cached(position..slice_end) {
             return Ok(());
         }
         // One large batch can reach far beyond the slice.
         let head = segment.header(position)?;
         let first_end = position + head.map_or(0, |head| u64::from(head.length));
-        let is_wanted = self.bytes.is_empty() || first_end <= self.stop;
-        if is_wanted && segment.file.is_cached(stop..first_end.min(size)) {
+        // A read takes its first batch whatever its size, and later ones only if they fit.
+        let will_be_read = self.bytes.is_empty() || first_end <= self.stop;
+        if will_be_read && segment.file.is_cached(slice_end..first_end.min(size)) {
             let walk = Walk::new(segment.bounds, position, self.offsets.end);
-            (self.bytes.end, self.offsets.end) = segment.check_batches(walk, stop, size, epochs);
+            (self.bytes.end, self.offsets.end) =
+                segment.check_batches(walk, slice_end, size, epochs);
         }
         Ok(())
     }
 }
 
 impl<F: Fs> Log<F> {
-    /// Whether [`Log::check_ahead`] has work.
+    /// Whether [`Log::check_ahead`] has work. A read of old batches leaves some for the next one.
     #[inline]
     pub(crate) fn wants_check_ahead(&self) -> bool {
-        self.trust.ahead.0.iter().any(CheckAhead::is_pending)
+        self.trust.ahead.checks.iter().any(CheckAhead::is_pending)
     }
 
-    /// Checks one slice.
+    /// Verifies one slice. The broker calls this in the background.
     pub(crate) fn check_ahead(&mut self) {
-        let mut checks = std::mem::take(&mut self.trust.ahead);
-        if let Some(check) = checks.0.iter_mut().find(|check| check.is_pending()) {
+        let mut ahead = std::mem::take(&mut self.trust.ahead);
+        if let Some(check) = ahead.checks.iter_mut().find(|check| check.is_pending()) {
             check.advance(self);
         }
-        self.trust.ahead = checks;
+        self.trust.ahead = ahead;
     }
 
     /// Whether [`Log::check_before_read`] can save a read of batches any work.
@@ -72,8 +81,11 @@ impl<F: Fs> Log<F> {
         self.segments.active.layout == Layout::V3 && !self.health.is_damaged
     }
 
-    /// Checks the range of a read of batches, at least one slice of it. Returns the intact bytes,
-    /// or `None` if the budget ended first. Errors are left to the read.
+    /// Verifies what a Fetch is about to read, so that its work is spread over several turns. Returns
+    /// `None` if the budget ends first, after at least one slice; the caller then calls it again.
+    ///
+    /// Otherwise it returns the number of verified bytes. If that is 0, because of an error or an older
+    /// record format, the read does its own checks and reports any error.
     pub(crate) fn check_before_read(
         &mut self,
         offset: i64,
@@ -92,7 +104,7 @@ impl<F: Fs> Log<F> {
         let stop = size.min(first.position + max_bytes.min(CHECK_BYTES_MAX));
         let now_ms = self.context.turn_ms.get();
         let index = self.trust.ahead.add_or_extend(&first, stop, now_ms);
-        let mut check = self.trust.ahead.0.remove(index);
+        let mut check = self.trust.ahead.checks.remove(index);
         while check.is_pending() {
             check.advance(self);
             if budget.is_spent() {
@@ -100,7 +112,7 @@ impl<F: Fs> Log<F> {
             }
         }
         let intact_bytes = (!check.is_pending()).then(|| check.bytes.end - check.bytes.start);
-        self.trust.ahead.0.insert(index, check);
+        self.trust.ahead.checks.insert(index, check);
         intact_bytes
     }
 }

@@ -69,7 +69,7 @@ impl<F: Fs> Log<F> {
     ) -> Result<Fetched, Error> {
         let most = max_bytes.min(CONVERTED_BYTES_MAX);
         let (records, mut next_offset) =
-            self.read_for_conversion(isolation, offset, (u64::MAX, most))?;
+            self.read_for_conversion(isolation, offset, u64::MAX, most)?;
         let mut bytes = Vec::new();
         for stored in records.iter() {
             let len = Layout::V2.encoded_len(&stored.record);

@@ -15,9 +15,9 @@ use crate::storage::segment::offset_lookup::{Found, Outcome};
 pub struct BatchLimits {
     /// Bytes of all batches.
     pub max_bytes: u64,
-    /// Bytes of batches that must be made of other records first: they take memory until they are sent.
+    /// Bytes that may be converted or copied, which take memory until they are sent.
     pub made_bytes: u64,
-    /// Whether the first batch is given whatever its size.
+    /// Whether the first batch is returned whatever its size: Kafka's `minOneMessage`.
     pub has_to: bool,
 }
 

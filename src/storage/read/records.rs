@@ -75,9 +75,10 @@ impl<F: Fs> Log<F> {
         &mut self,
         isolation: Isolation,
         offset: i64,
-        limits: (u64, u64),
+        max_records: u64,
+        max_bytes: u64,
     ) -> Result<(Records, i64), Error> {
-        let mut records = Records::new();
+        let (mut records, limits) = (Records::new(), (max_records, max_bytes));
         let read = self.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records)?;
         Ok((records, read.next_offset))
     }

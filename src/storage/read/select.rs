@@ -188,7 +188,7 @@ impl<F: Fs> Log<F> {
         let max_bytes = limits.max_bytes.min(limits.made_bytes);
         let max_bytes = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
         let (records, _) =
-            self.read_for_conversion(wanted.isolation, start, (wanted.enough, max_bytes))?;
+            self.read_for_conversion(wanted.isolation, start, wanted.enough, max_bytes)?;
         let (bytes, batches_end) = to_batches(&records, max_bytes, &self.config, &self.epochs);
         let mut selection = Selection::skipping(start);
         if limits.has_to || bytes.len() as u64 <= max_bytes {

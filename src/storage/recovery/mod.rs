@@ -5,12 +5,13 @@
 //!
 //! - After a clean shutdown, only the end of the active segment is read.
 //! - After a crash, every entry from the recovery point on is checked.
-//! - What a crash explains is copied to a `.torn` file and truncated: a torn write at the end, and
-//!   everything from an unwritten sector on.
+//! - What may be a torn write is copied to a `.torn` file and truncated: bad bytes that no intact
+//!   entry follows, and everything from an unwritten sector on. If they were below the recovery
+//!   point, as when the disk damages the last batch, their offsets are also reported as lost.
 //! - Other damage stays in place and is reported. Only `repair` removes it.
 //! - The offset of a durable record is never assigned again.
 //!
-//! Read [`Opening::run`] first, and then its steps:
+//! `open.rs` first has the journal replayed. Then read [`Opening::run`], and its steps:
 //!
 //! | File | Job |
 //! |---|---|
@@ -237,7 +238,8 @@ impl<'o, F: Fs> Opening<'o, F> {
             base: active_base,
             position: segments.active.written.bytes,
         };
-        let mut health = std::mem::take(&mut self.health);
+        // From here on, only the log's own health counts. The one that remains permits no change.
+        let mut health = std::mem::replace(&mut self.health, Health::new(true));
         health.unindexed.append(&mut listing.unindexed);
         health.obstacle = (listing.has_strange_manifest).then_some(Obstacle::StrangeManifest);
         let mut log = Log {

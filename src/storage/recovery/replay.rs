@@ -21,9 +21,10 @@ pub(super) enum Replayed<'a> {
     Lost(Stretch),
 }
 
-/// Visits a segment's batches from the offset `from` on, until `visit` breaks. Returns their bytes.
-/// A segment of another record format is read only if damage hides its format, or if
-/// transactions are open.
+/// Visits a segment's batches from the offset `from` on, until `visit` breaks. Returns their size.
+///
+/// Only record format 3 has producers. A segment in an older format is skipped, unless damage hides
+/// its format, or transactions are open, whose markers its damage may have held.
 pub(super) fn replay_segment<F: Fs>(
     log: &Log<F>,
     base: i64,
@@ -54,7 +55,8 @@ pub(super) fn replay_segment<F: Fs>(
                     bytes += u64::from(head.length);
                     visit(Replayed::Batch(&head, batch))?
                 }
-                // A batch that a power cut damaged is not stored: its producer may resend it.
+                // Damage counts if it has cost offsets from `from` on. The producer of a damaged batch
+                // may send it again, so it is not replayed.
                 Step::Damage(bad) if bad.next_offset > bad.offset.max(from) => {
                     visit(Replayed::Lost(bad))?
                 }
@@ -97,8 +99,10 @@ impl Transactions {
         }
     }
 
-    /// Applies the markers that `repair` would restore in a damaged range, and holds back the
-    /// transactions whose outcome is unknown. The first call stores its audit in `audited`.
+    /// Handles the open transactions that a damaged range has hit. If the outcome of one is unknown
+    /// (`in_doubt`), the last stable offset stays at its first batch. If it can be proved (`losses`),
+    /// its marker is applied, as `repair` would restore it. The first call stores its audit of the
+    /// partition in `audited`.
     pub(super) fn replay_lost<F: Fs>(
         &mut self,
         log: &Log<F>,
@@ -127,7 +131,7 @@ impl Transactions {
                 );
                 self.hold_back(offsets);
             }
-            // Otherwise it may still be running, and needs its marker from the coordinator.
+            // One that has not ended stays open, and needs its marker from the coordinator.
             if doubt.has_ended {
                 self.close_without_outcome(id);
             }

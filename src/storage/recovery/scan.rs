@@ -1,4 +1,4 @@
-//! Scans one segment after a crash, and tells what the crash explains from other damage.
+//! Scans one segment after a crash, and tells what may be a torn write from other damage.
 //!
 //! The scan changes no file. It checks headers, offsets and checksums; `storage/verify.rs` says why
 //! it goes no deeper.
@@ -61,7 +61,7 @@ pub(super) struct ScanResult {
 
 /// What made a range of a segment unreadable.
 enum Cause {
-    /// The crash interrupted the last write.
+    /// No intact entry follows, as if a crash had interrupted the last write.
     TornWrite,
     /// A power cut lost a sector, but kept later ones.
     UnwrittenSector,
@@ -126,7 +126,7 @@ impl<F: Fs> Scan<'_, F> {
         Ok(result)
     }
 
-    /// Indexes the intact entries, up to the end or to the first damage that the crash explains.
+    /// Indexes the intact entries, up to the end or to the first damage that is truncated.
     fn walk(
         &self,
         window: &mut Window<'_>,

@@ -1,7 +1,7 @@
 //! One segment: a `.log` file of batches, and the two sparse indexes over it.
 //!
-//! A *batch* is the unit that is stored; in record formats 1 and 2, it is a single record. Released
-//! names also call a batch an *entry*, its header a *head*, its record format a *layout*, and an
+//! Record format 3 is Kafka's record batch (magic 2). Formats 1 and 2 are this broker's own, and
+//! store single records. A *batch* is the stored unit in any of them. Released names also call a batch an *entry*, its header a *head*, its record format a *layout*, and an
 //! index entry a *row*.
 //!
 //! Read the files in this order:

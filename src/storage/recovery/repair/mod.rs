@@ -7,6 +7,9 @@
 //!
 //! No byte is lost. Intact entries go to a new segment, and the rest to `.damaged` files. Only then
 //! does the new segment replace the old one, as in compaction. Indexes are rebuilt.
+//! A `.replace` file announces that step, so that startup can finish it, like Kafka's `.swap` files.
+//!
+//! The plans are released types, so their fields keep their names, even if one is no longer used.
 
 mod apply;
 mod plan;
@@ -73,7 +76,7 @@ pub struct PartitionPlan {
     /// Directories that have the name of one of the broker's files. [`finish_interrupted`] renames
     /// them, as startup would.
     pub directories: Vec<String>,
-    /// A compaction was interrupted while it replaced segments. Call [`finish_interrupted`], and
+    /// A compaction or a repair was interrupted while it replaced segments. Call [`finish_interrupted`], and
     /// plan again.
     pub is_interrupted: bool,
     /// The base offset and name of each damaged `.replace` file, if no compaction has left files.

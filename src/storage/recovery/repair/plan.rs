@@ -157,7 +157,7 @@ pub(crate) fn survey<F: Fs>(fs: &F, dir: &Path) -> Result<PartitionPlan, Error> 
 }
 
 /// Does what startup would do first: renames misplaced directories, and completes an interrupted
-/// compaction. Only then is it known which segments the log has. Returns what was done. The caller
+/// replacement of segments. Only then is it known which segments the log has. Returns what was done. The caller
 /// holds the data directory's lock.
 ///
 /// # Errors

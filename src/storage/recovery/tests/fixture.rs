@@ -184,7 +184,7 @@ impl Fixture {
                 for position in entry.clone() {
                     let mask = match self.stop {
                         Stop::NothingKnown => 0xff,
-                        stop => 1 << ((position + 3 * stop as usize) % 8),
+                        other => 1 << ((position + 3 * other as usize) % 8),
                     };
                     others.push((base, Damage::Flip(position, mask)));
                     others.push((base, Damage::Truncate(position)));

@@ -1,7 +1,8 @@
 //! Finds the next intact entry after damage.
 //!
 //! It follows the length fields of the damaged entries, or else the offset index. It never searches
-//! for a magic number, because a record's value may contain one.
+//! for a magic number, because a record's value may contain one. Here, an *entry* is a batch or a
+//! single record, and a *row* is an index entry.
 
 use std::io;
 
@@ -61,41 +62,45 @@ impl Walk {
         Ok(None)
     }
 
-    /// Whether damage may have lowered the base offset of `head`, which follows the rejected batch
-    /// at `position`. All of these must hold:
+    /// Whether `candidate` is the damaged batch, and not the one at `rejected_position` before it.
     ///
-    /// 1. Their offsets overlap.
-    /// 2. The offsets of `head` would fit between the rejected batch and whatever follows `head`.
-    /// 3. The rejected batch's offsets are credible.
+    /// A checksum does not cover the base offset. If three batches with the offsets 10-19, 20-29 and
+    /// 30-39 read as 10-19, 12-21 and 30-39, the walk rejects the first for overlapping the second.
+    /// But the second is wrong, so the walk must not resume there. That is assumed if:
+    ///
+    /// 1. The offsets of the two overlap.
+    /// 2. The candidate's offsets would fit between the rejected batch and whatever follows.
+    /// 3. The rejected batch is intact by itself, or its header fits the preceding batch.
     fn may_have_lowered_offset(
         &self,
         window: &mut Window<'_>,
-        position: u64,
-        head: &EntryHead,
+        rejected_position: u64,
+        candidate: &EntryHead,
     ) -> io::Result<bool> {
         let bounds = self.bounds;
         if bounds.layout != Layout::V3 {
             return Ok(false);
         }
-        let rejected = BatchHead::parse(window.slice(position, HEAD_BYTES as u64)?).ok();
-        let Some(rejected) = rejected.filter(|it| head.first_offset <= it.last_offset()) else {
+        let rejected = BatchHead::parse(window.slice(rejected_position, HEAD_BYTES as u64)?).ok();
+        let Some(rejected) = rejected.filter(|it| candidate.first_offset <= it.last_offset())
+        else {
             return Ok(false);
         };
-        let end = position + u64::from(rejected.length) + u64::from(head.length);
+        let end = rejected_position + u64::from(rejected.length) + u64::from(candidate.length);
         let next_offset = match window.head(bounds.layout, end)? {
             Ok(next) => next.first_offset,
             Err(_) if end == window.limit() && bounds.upper < i64::MAX => bounds.upper,
             Err(_) => return Ok(false),
         };
         let room = next_offset.saturating_sub(rejected.last_offset());
-        if room <= head.last_offset - head.first_offset + 1 {
+        if room <= candidate.last_offset - candidate.first_offset + 1 {
             return Ok(false);
         }
         let is_consistent = rejected.base_offset == self.expected
             && rejected.count.checked_sub(1) == Some(rejected.last_offset_delta);
         Ok(is_consistent
             || bounds
-                .good_entry(window, position, rejected.base_offset)?
+                .good_entry(window, rejected_position, rejected.base_offset)?
                 .is_ok())
     }
 }
