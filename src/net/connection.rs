@@ -329,6 +329,11 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         now.saturating_sub(*self.cold_since.get_or_insert(now))
     }
 
+    #[cfg(test)]
+    pub(super) fn is_cold(&self) -> bool {
+        self.is_cold
+    }
+
     /// What was not in memory may be there now.
     pub(super) fn look_again(&mut self) {
         self.is_cold = false;

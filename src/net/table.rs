@@ -199,6 +199,24 @@ impl<F: Fs, T: Transport> Table<F, T> {
         }
     }
 
+    /// Checks that the connection is in the queue for each thing that it wants.
+    #[cfg(test)]
+    pub(super) fn check_queues(
+        &self,
+        slot: usize,
+        connection: &Connection<F, T>,
+        is_deferred: bool,
+    ) {
+        if connection.stage == Stage::Dead {
+            return assert!(self.dead.contains(&slot));
+        }
+        let has_input = self.ready.contains(&slot) || self.bulk.contains(&slot);
+        assert!(!connection.wants_input() || has_input);
+        let has_flush = self.flushing.contains(&slot) || is_deferred;
+        assert!(!connection.session.awaits_flush() || has_flush);
+        assert!(!connection.wants_output() || self.owing.contains(&slot));
+    }
+
     /// Whether some connection has something to do without a further event.
     pub(super) fn has_work(&self) -> bool {
         !self.ready.is_empty()

@@ -64,6 +64,16 @@ impl Underway {
         (!self.receipts.is_empty()).then_some(self.receipt_pause)
     }
 
+    /// Checks that a connection will be looked at again for each thing that no event reports.
+    #[cfg(test)]
+    pub(super) fn check_deadlines(&self, connection: &Connection<impl Fs, impl Transport>) {
+        let id = connection.session.id();
+        let is_in = |queue: &VecDeque<(Duration, _)>| queue.iter().any(|(_, other)| *other == id);
+        assert!(connection.stage != Stage::Lingering || is_in(&self.lingering));
+        assert!(connection.stream.in_flight_bytes() == 0 || is_in(&self.sending));
+        assert!(!connection.session.has_receipts() || self.receipts.contains(&id));
+    }
+
     /// Looks at a connection that was just sent something.
     pub(super) fn note_sent<F: Fs>(
         &mut self,

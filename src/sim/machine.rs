@@ -252,6 +252,12 @@ impl Machine {
         true
     }
 
+    /// Asks the server to stop, which wakes its poll.
+    pub(super) fn begin_stop(&mut self) {
+        self.server.as_mut().unwrap().begin_stop(self.sim.now());
+        self.deadline = self.sim.time();
+    }
+
     /// Shuts the broker down in order.
     pub(super) fn stop(&mut self) {
         let sim = &self.sim;

@@ -18,6 +18,7 @@
 mod admin_tests;
 mod answer_tests;
 mod batch;
+mod closing_tests;
 mod connection;
 mod damage;
 mod diagnosis_tests;

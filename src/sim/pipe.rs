@@ -1,10 +1,11 @@
-//! An in-memory connection that splits, stalls and resets like TCP.
+//! An in-memory connection that splits, stalls, closes and resets like TCP.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::world::{Sim, Step};
 use crate::net::transport::{Readiness, Transport};
@@ -34,6 +35,17 @@ impl Stream {
     }
 }
 
+/// What the client has done with its socket, short of a reset.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClientState {
+    #[default]
+    Open,
+    /// It has sent EOF, and still reads.
+    HalfClosed,
+    /// It has sent EOF, and its machine responds to any data with a reset.
+    Closed,
+}
+
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(super) struct Pipe {
@@ -52,6 +64,16 @@ pub(super) struct Pipe {
     pub(super) is_reset: bool,
     /// The server executes no more requests and writes nothing more.
     pub(super) is_shut_down: bool,
+    pub(super) client: ClientState,
+    /// The client has stopped reading, so responses stay in flight. Its machine still responds.
+    pub(super) is_window_full: bool,
+    /// Since when the client's machine has not responded. Set it together with a full window.
+    pub(super) silent_since: Option<i64>,
+    /// How often the server has probed the client.
+    pub(super) probes: u32,
+    /// How many unread bytes of the requests precede an urgent byte.
+    urgent_mark: Option<usize>,
+    is_eof_delivered: bool,
     is_blocked: bool,
     is_reset_notified: bool,
 }
@@ -66,20 +88,35 @@ impl Pipe {
                 ..Readiness::default()
             });
         }
-        let readable = sim.is_past(self.stalled_until) && self.requests.deliver(sim, self.splits);
+        let is_flowing = sim.is_past(self.stalled_until);
+        let has_data = is_flowing && self.requests.deliver(sim, self.splits);
+        let has_new_eof = is_flowing
+            && self.client != ClientState::Open
+            && self.requests.in_flight.is_empty()
+            && !std::mem::replace(&mut self.is_eof_delivered, true);
+        let readable = has_data || has_new_eof;
         let writable = self.is_blocked && self.room() > 0;
         self.is_blocked &= !writable;
         (readable || writable).then_some(Readiness {
             readable,
             writable,
+            read_closed: self.is_eof_delivered,
+            urgent: self.urgent_mark.is_some(),
             ..Readiness::default()
         })
     }
 
+    /// Sends a byte outside the stream. A read of the server stops at its position.
+    pub(super) fn send_urgent_byte(&mut self) {
+        self.urgent_mark = Some(self.requests.delivered.len() + self.requests.in_flight.len());
+    }
+
     /// Moves responses to the client. Returns whether there were any.
     pub(super) fn deliver(&mut self, sim: &Sim) -> bool {
+        self.is_reset |= self.client == ClientState::Closed && !self.responses.in_flight.is_empty();
         !self.is_reset
             && sim.is_past(self.stalled_until)
+            && !self.is_window_full
             && self.responses.deliver(sim, self.splits)
     }
 
@@ -107,9 +144,11 @@ impl Read for ServerEnd {
         if pipe.is_reset {
             return Err(ErrorKind::ConnectionReset.into());
         }
-        let len = pipe.requests.delivered.as_slice().read(buf)?;
+        let limit = buf.len().min(pipe.urgent_mark.unwrap_or(usize::MAX));
+        let len = pipe.requests.delivered.as_slice().read(&mut buf[..limit])?;
         pipe.requests.delivered.drain(..len);
-        if len == 0 {
+        pipe.urgent_mark = pipe.urgent_mark.map(|at| at - len).filter(|&at| at > 0);
+        if len == 0 && !pipe.is_eof_delivered {
             Err(ErrorKind::WouldBlock.into())
         } else {
             Ok(len)
@@ -150,6 +189,19 @@ impl Transport for ServerEnd {
 
     fn local_addr(&self) -> Option<SocketAddr> {
         Some(([127, 0, 0, 1], 9092).into())
+    }
+
+    fn probe(&mut self) -> io::Result<()> {
+        let mut pipe = self.pipe.borrow_mut();
+        pipe.probes += 1;
+        pipe.is_reset |= pipe.client == ClientState::Closed;
+        Ok(())
+    }
+
+    fn silence(&self) -> Duration {
+        let since = self.pipe.borrow().silent_since;
+        let ms = since.map_or(0, |since| self.sim.time() - since);
+        Duration::from_millis(ms.cast_unsigned())
     }
 }
 

@@ -56,6 +56,11 @@ impl Bulk {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn is_deferring(&self, id: ConnectionId) -> bool {
+        self.flushing.contains(&id)
+    }
+
     /// Whether another connection has had input recently.
     fn has_others(&self, now: Duration) -> bool {
         self.last_other.is_some_and(|at| now < at + SLICING_TIME)

@@ -207,6 +207,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(crate) fn turn(&mut self, now: Now) {
         self.begin_turn(now);
         self.finish_turn();
+        self.check_schedule();
     }
 
     /// Runs the input phase. If it returns a pause, the driver sleeps for it, polls, and calls [`Server::resume_turn`].
@@ -256,6 +257,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     #[cfg(test)]
     pub(crate) fn check_invariants(&self) {
         self.broker.check_invariants();
+        self.check_schedule();
         #[cfg(feature = "schemas")]
         self.shared.check_invariants();
         let connections = || self.table.connections().map(|(_, connection)| connection);
@@ -268,6 +270,20 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 "connection={} awaits a wakeup, but has no waiter",
                 id.0
             );
+        }
+    }
+
+    /// Checks that every connection is in the queues that its state needs, so that none can hang.
+    #[cfg(test)]
+    fn check_schedule(&self) {
+        for (slot, connection) in self.table.connections() {
+            let id = connection.session.id();
+            let is_deferred = self.bulk.is_deferring(id);
+            self.table.check_queues(slot, connection, is_deferred);
+            if connection.stage != Stage::Dead {
+                self.underway.check_deadlines(connection);
+                assert!(!connection.is_cold() || self.cold.contains(&id));
+            }
         }
     }
 

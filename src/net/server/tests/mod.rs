@@ -22,6 +22,7 @@ mod memory;
 mod old_errors;
 mod reads;
 mod replay;
+mod reused_slots;
 mod slow_disk;
 mod slow_links;
 mod total_limit;
