@@ -320,6 +320,9 @@ impl<F: Fs, T: Transport> Table<F, T> {
                     self.ready.retain(|queued| *queued != slot);
                     self.bulk.retain(|queued| *queued != slot);
                 }
+                self.flushing.retain(|queued| *queued != slot);
+                self.owing.retain(|queued| *queued != slot);
+                self.dead.retain(|queued| *queued != slot);
                 self.memory
                     .release(&connection.account, connection.session.id());
                 each(connection);

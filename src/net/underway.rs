@@ -140,6 +140,11 @@ impl Underway {
         };
     }
 
+    /// Stops polling a closed connection for delivered records.
+    pub(super) fn forget(&mut self, id: ConnectionId) {
+        self.receipts.retain(|queued| *queued != id);
+    }
+
     /// A connection was sent its last reply, and its peer has not ended its side, or not taken everything.
     pub(super) fn linger(&mut self, id: ConnectionId, now: Duration) {
         self.lingering.push_back((now + LINGER, id));

@@ -567,6 +567,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             commit_taken(&mut connection, broker, now);
             let id = connection.session.id();
             broker.forget(id);
+            self.underway.forget(id);
+            self.cold.retain(|queued| *queued != id);
             log::debug!("connection={} closed", id.0);
         });
     }
