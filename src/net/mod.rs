@@ -9,11 +9,14 @@
 mod bind;
 mod connection;
 pub(crate) mod control;
+mod delivery;
 mod event_loop;
 mod heap;
 mod listener;
 mod memory;
 mod options;
+mod queues;
+mod readiness;
 mod refused;
 pub(crate) mod rules;
 pub(crate) mod server;
@@ -22,7 +25,6 @@ mod stall;
 mod table;
 pub(crate) mod tls;
 pub(crate) mod transport;
-mod underway;
 
 use crate::session::input;
 

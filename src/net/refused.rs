@@ -3,7 +3,6 @@
 //! Each is told why, in its own protocol, which its first bytes tell. Who sends none for a while, as a person who looks at `nc`, is told in a line.
 //! A Kafka client would read that line as a frame size, so the socket is read once more before it.
 
-use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use crate::fs::Fs;
 use crate::session::Session;
 
 use super::connection::Stage;
+use super::queues::DelayQueue;
 use super::table::Table;
 use super::transport::Transport;
 
@@ -32,10 +32,9 @@ pub(super) enum Limit {
 }
 
 /// Connections that are to be refused, and have sent nothing yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Refused {
-    /// Until when each is waited for; the first is the nearest.
-    waiting: VecDeque<(Duration, ConnectionId)>,
+    waiting: DelayQueue,
     /// Those that get a last read, and whether they have been silent for [`SILENCE`].
     expiring: Vec<(ConnectionId, bool)>,
     /// Those above [`WAITING_MAX`].
@@ -44,6 +43,15 @@ pub(super) struct Refused {
 }
 
 impl Refused {
+    pub(super) fn new() -> Self {
+        Self {
+            waiting: DelayQueue::new(SILENCE),
+            expiring: Vec::new(),
+            overflow: Vec::new(),
+            warnings: Warnings::default(),
+        }
+    }
+
     /// Refuses a connection that has just come.
     pub(super) fn add<F: Fs>(
         &mut self,
@@ -77,7 +85,7 @@ impl Refused {
         session.list_refusal(code.word(), &message, gate);
         session.refuse(ApiError::new(code, message));
         if self.waiting.len() < WAITING_MAX {
-            self.waiting.push_back((now.mono + SILENCE, session.id()));
+            self.waiting.push(session.id(), now.mono);
         } else {
             self.overflow.push(session.id());
         }
@@ -86,7 +94,7 @@ impl Refused {
     /// When [`Refused::end`] has something to do.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         if self.expiring.is_empty() && self.overflow.is_empty() {
-            self.waiting.front().map(|(until, _)| *until)
+            self.waiting.next_deadline()
         } else {
             Some(Duration::ZERO)
         }
@@ -109,17 +117,17 @@ impl Refused {
             } else {
                 connection.session.send_refusal(&[], now);
             }
-            table.attend(slot);
+            table.reschedule(slot);
             false
         });
-        let due = std::iter::from_fn(|| self.waiting.pop_front_if(|(until, _)| *until <= now.mono));
+        let due = std::iter::from_fn(|| self.waiting.pop_due(now.mono));
         let overflow = self.overflow.drain(..).map(|id| (id, false));
-        for (id, was_silent) in due.map(|(_, id)| (id, true)).chain(overflow) {
+        for (id, was_silent) in due.map(|id| (id, true)).chain(overflow) {
             if let Some((slot, connection)) = table.find(id)
                 && connection.session.is_refused()
             {
-                connection.look_for_end();
-                table.attend(slot);
+                connection.assume_readable();
+                table.reschedule(slot);
                 self.expiring.push((id, was_silent));
             }
         }

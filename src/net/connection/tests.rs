@@ -24,7 +24,7 @@ fn pair() -> (Connection<FaultFs<MemFs>, Socket>, StdUnixStream) {
     let (ours, peer) = StdUnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     let mut connection = connection(Socket::Unix(mio::net::UnixStream::from_std(ours)));
-    connection.is_readable = true;
+    connection.assume_readable();
     (connection, peer)
 }
 
@@ -46,7 +46,7 @@ fn a_socket_found_empty_is_read_again_only_after_an_event() {
 ",
     )
     .unwrap();
-    connection.is_readable = true;
+    connection.assume_readable();
     assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), Some(5));
     assert!(!connection.wants_input(), "a short read has emptied it");
 }
@@ -75,8 +75,8 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
         assert!(!events.is_empty(), "{bytes} bytes, and no event for more");
         events
             .iter()
-            .for_each(|event| connection.note(event.into()));
-        while connection.is_readable {
+            .for_each(|event| connection.note_event(event.into()));
+        while connection.socket.is_readable {
             bytes += connection
                 .read(&mut buffer, usize::MAX)
                 .unwrap()
@@ -118,23 +118,23 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         }
         let reply = vec![b'x'; 100_000];
         connection.session.outbox().tail_mut().extend(&reply);
-        assert_eq!(connection.output(ColdReads::Wait), Progress::Drained);
-        connection.end(Duration::ZERO);
+        assert_eq!(connection.write_output(Duration::ZERO), Progress::Drained);
+        connection.shut_down(Duration::ZERO);
 
         let mut buffer = ReadBuffer::new();
         let mut look = |connection: &mut Connection<FaultFs<MemFs>, Socket>, wait| {
             poll.poll(&mut events, Some(wait)).unwrap();
             events
                 .iter()
-                .for_each(|event| connection.note(event.into()));
-            while connection.stage == Stage::Lingering && connection.is_readable {
-                connection.drop_input(&mut buffer);
+                .for_each(|event| connection.note_event(event.into()));
+            while connection.stage == Stage::Lingering && connection.socket.is_readable {
+                connection.discard_input(&mut buffer);
             }
             !events.is_empty()
         };
         for _ in 0..3 {
             look(&mut connection, Duration::ZERO);
-            assert!(!connection.has_lingered(false));
+            assert!(connection.has_undelivered_output());
             assert_eq!(connection.stage, Stage::Lingering, "ended: {is_ended}");
         }
         let mut read = Vec::new();

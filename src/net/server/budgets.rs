@@ -45,7 +45,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             if let Some((slot, connection, memory)) = self.table.find_with_memory(id) {
                 connection.account.is_reserving = false;
                 memory.set_reserved(&mut connection.account, bytes);
-                self.table.attend(slot);
+                self.table.reschedule(slot);
             }
         }
         for _ in 0..GRANTS_PER_TURN {
@@ -58,7 +58,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 if connection.session.is_waiting() {
                     self.tails.retry(id);
                 }
-                self.table.attend(slot);
+                self.table.reschedule(slot);
             }
         }
         let memory = &self.table.memory;

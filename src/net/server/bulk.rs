@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use crate::api::ConnectionId;
 use crate::broker::Deferral;
 use crate::fs::Fs;
 use crate::net::connection::Connection;
@@ -35,9 +34,7 @@ const SYNC_POLL: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(super) struct Bulk {
     large_bytes: usize,
-    /// The bulk connections that wait for a flush.
-    flushing: Vec<ConnectionId>,
-    /// Whether one of them needs the very next flush.
+    /// Whether a bulk connection needs the very next flush.
     must_flush: bool,
     /// Whether any was served since the last flush.
     has_input: bool,
@@ -49,16 +46,10 @@ impl Bulk {
     pub(super) fn new() -> Self {
         Self {
             large_bytes: LARGE_INPUT_BYTES,
-            flushing: Vec::new(),
             must_flush: false,
             has_input: false,
             last_other: None,
         }
-    }
-
-    #[cfg(test)]
-    pub(super) fn is_deferring(&self, id: ConnectionId) -> bool {
-        self.flushing.contains(&id)
     }
 
     /// Whether another connection has had input recently.
@@ -66,28 +57,29 @@ impl Bulk {
         self.last_other.is_some_and(|at| now < at + SLICING_TIME)
     }
 
-    /// Classifies a connection after its input, which had so many bytes.
+    /// Classifies a connection after its input, which had so many bytes. Returns whether it now
+    /// waits for the flush of bulk appends.
     #[inline]
     pub(super) fn note_input(
         &mut self,
         connection: &mut Connection<impl Fs, impl Transport>,
         bytes: usize,
         now: Duration,
-    ) {
-        let was_bulk = connection.is_bulk();
+    ) -> bool {
+        let was_bulk = connection.load.is_bulk();
         if bytes >= self.large_bytes {
-            connection.bulk_inputs = SMALL_INPUTS_MAX;
+            connection.load.bulk_inputs = SMALL_INPUTS_MAX;
         } else if was_bulk {
-            connection.bulk_inputs -= 1;
+            connection.load.bulk_inputs -= 1;
         } else {
             self.last_other = Some(now);
         }
-        if was_bulk && connection.session.awaits_flush() {
-            self.must_flush |= !connection.is_bulk() || !connection.session.awaits_only_appends();
-            if !std::mem::replace(&mut connection.is_flushing, true) {
-                self.flushing.push(connection.session.id());
-            }
+        let is_deferred = was_bulk && connection.session.awaits_flush();
+        if is_deferred {
+            self.must_flush |=
+                !connection.load.is_bulk() || !connection.session.awaits_only_appends();
         }
+        is_deferred
     }
 }
 
@@ -114,8 +106,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let budget = Budget::new(slice);
         self.buffer.budget = self.limits.read_budget.min(slice);
         self.broker.begin_bulk_input();
-        for _ in 0..self.table.bulk_len() {
-            if let Some(slot) = self.table.take_bulk() {
+        for _ in 0..self.table.queues.bulk_input.len() {
+            if let Some(slot) = self.table.queues.bulk_input.pop() {
                 self.serve(slot);
             }
             if budget.is_spent() {
@@ -133,19 +125,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let deferral =
             if !self.broker.has_deferred() || self.bulk.must_flush || self.stopping.is_some() {
                 Deferral::End
-            } else if self.table.bulk_len() == 0 || self.is_tick_due() {
+            } else if self.table.queues.bulk_input.is_empty() || self.is_tick_due() {
                 Deferral::Sync
             } else {
                 Deferral::Gather
             };
         self.broker.flush_deferring(deferral, &*self.clock);
         (self.bulk.has_input, self.bulk.must_flush) = (false, false);
-        if !self.bulk.flushing.is_empty() && !self.broker.has_deferred() {
-            for id in self.bulk.flushing.drain(..) {
-                if let Some((slot, connection)) = self.table.find(id) {
-                    connection.is_flushing = false;
-                    self.table.schedule(slot);
-                }
+        if !self.broker.has_deferred() {
+            while let Some(slot) = self.table.queues.deferred_flush.pop() {
+                self.table.enqueue(slot);
             }
         }
     }
@@ -173,8 +162,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.broker.is_syncing_deferred() {
             return Some(SYNC_POLL);
         }
-        let has_work =
-            self.bulk.has_input || self.table.bulk_len() > 0 || self.broker.has_deferred();
+        let has_work = self.bulk.has_input
+            || !self.table.queues.bulk_input.is_empty()
+            || self.broker.has_deferred();
         has_work.then_some(Duration::ZERO)
     }
 }

@@ -1,13 +1,14 @@
 //! The turn's part in security: limits for peers that must still log in, the end of pauses, and policy changes on open connections.
 
-use std::collections::{BinaryHeap, HashSet};
+use std::collections::BinaryHeap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::api::Now;
+use crate::api::{ConnectionId, Now};
 use crate::fs::Fs;
 use crate::net::connection::Stage;
 use crate::net::socket::Peer;
+use crate::net::table::Table;
 use crate::net::transport::Transport;
 use crate::session::{Event, Turn};
 use crate::work::{self, Budget};
@@ -28,9 +29,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             .table
             .insert(transport, peer, self.limits.max_backlog_bytes);
         connection.session.set_control();
-        let deadline = (now.mono + LOGIN_TIMEOUT, connection.session.id());
-        self.unauthenticated.push_back(deadline);
-        self.table.attend(slot);
+        self.unauthenticated.push(connection.session.id(), now.mono);
+        self.table.reschedule(slot);
     }
 
     /// Runs before waiting readers get records, so that none gets any after its permission is revoked.
@@ -42,7 +42,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             if let Some((slot, connection)) = self.table.find(id) {
                 connection.session.resume_after(Event::Unpause);
                 self.tails.note_sent(connection);
-                self.table.attend(slot);
+                self.table.reschedule(slot);
             }
         }
         self.drop_unauthenticated();
@@ -73,50 +73,53 @@ impl<F: Fs, T: Transport> Server<F, T> {
                     connection.peer
                 );
             }
-            connection.end_now(&mut self.buffer);
-            self.table.attend(slot);
+            connection.close_now(&mut self.buffer);
+            self.table.reschedule(slot);
             excess = excess.saturating_sub(bytes);
         }
     }
 
     fn recheck_all(&mut self) {
-        let listed: HashSet<_> = self.unauthenticated.iter().map(|(_, id)| *id).collect();
         let turn = &mut Turn {
             gate: self.broker.gate(self.now),
             clock: &*self.clock,
             work: Budget::new(work::PHASE),
             shared: &mut self.shared,
         };
-        let deadline = self.now.mono + LOGIN_TIMEOUT;
         self.table.update_all(|connection, _| {
             let session = &mut connection.session;
             session.recheck(turn);
-            if session.needs_login(&mut turn.gate) && !listed.contains(&session.id()) {
-                self.unauthenticated.push_back((deadline, session.id()));
+            if session.needs_login(&mut turn.gate) {
+                self.unauthenticated.push(session.id(), self.now.mono);
             }
         });
     }
 
+    /// Disconnects the peers whose login is overdue, and the oldest ones while too many must log
+    /// in.
     fn drop_unauthenticated(&mut self) {
-        let (queue, gate) = (&mut self.unauthenticated, &mut self.broker.gate(self.now));
+        let (queue, table) = (&mut self.unauthenticated, &mut self.table);
+        let gate = &mut self.broker.gate(self.now);
+        let mut needs_login = |table: &mut Table<F, T>, id: ConnectionId| {
+            let found = table.find(id);
+            found.is_some_and(|(_, connection)| connection.session.needs_login(gate))
+        };
         if queue.len() > UNAUTHENTICATED_MAX {
-            queue.retain(|(_, id)| {
-                self.table
-                    .find(*id)
-                    .is_some_and(|(_, connection)| connection.session.needs_login(gate))
-            });
+            queue.retain(|id| needs_login(table, id));
         }
-        while let Some(&(deadline, id)) = queue.front() {
-            if let Some((slot, connection)) = self.table.find(id)
-                && connection.session.needs_login(gate)
+        loop {
+            let is_over_limit = queue.len() > UNAUTHENTICATED_MAX;
+            let Some(id) = queue.pop_if(|deadline, id| {
+                is_over_limit || deadline <= self.now.mono || !needs_login(table, id)
+            }) else {
+                break;
+            };
+            if needs_login(table, id)
+                && let Some((slot, connection)) = table.find(id)
             {
-                if deadline > self.now.mono && queue.len() <= UNAUTHENTICATED_MAX {
-                    break;
-                }
-                connection.end_now(&mut self.buffer);
-                self.table.attend(slot);
+                connection.close_now(&mut self.buffer);
+                table.reschedule(slot);
             }
-            queue.pop_front();
         }
     }
 }

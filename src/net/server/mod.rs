@@ -19,15 +19,14 @@ mod logins;
 mod slow_disk;
 mod tails;
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::api::{ConnectionId, Now};
+use crate::api::Now;
 use crate::broker::Broker;
 use crate::clock::{Clock, Warnings, earliest};
 use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
-use crate::outbox::{ColdReads, Progress};
+use crate::outbox::Progress;
 use crate::protocol::line;
 use crate::session::input::ReadBuffer;
 use crate::session::{Shared, Turn};
@@ -38,14 +37,15 @@ use self::deleted_files::DeletedFiles;
 use self::logins::LOGIN_TIMEOUT;
 use self::slow_disk::SlowDisk;
 use self::tails::Tails;
-use super::connection::Stage;
+use super::connection::{Cost, Stage};
+use super::delivery::{DeliveryChecks, commit_delivered};
+use super::queues::DelayQueue;
 use super::refused::{Limit, Refused};
 use super::rules::ListenerRules;
 use super::socket::Peer;
 use super::table::Table;
 use super::tls::acceptor::Acceptor;
 use super::transport::{Readiness, Transport};
-use super::underway::{Underway, commit_taken};
 
 /// What bounds the loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,9 +65,6 @@ pub struct Limits {
 
 /// What is not in memory is looked for again after so long.
 const COLD_RETRY: Duration = Duration::from_millis(1);
-
-/// What is not in memory after so long is read by waiting for it.
-const COLD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A connection is light if its input takes less than this fraction of a phase's work.
 const LIGHT_SHARE: usize = 32;
@@ -96,7 +93,7 @@ pub(crate) struct Server<F: Fs, T> {
     pub(super) max_connections_per_ip: Option<u32>,
     refused: Refused,
     /// Connections that had not logged in when last seen, by deadline.
-    unauthenticated: VecDeque<(Duration, ConnectionId)>,
+    unauthenticated: DelayQueue,
     /// Of connections that were closed for stalling.
     stalled: Warnings,
     stall_check: Option<Duration>,
@@ -111,10 +108,8 @@ pub(crate) struct Server<F: Fs, T> {
     tails: Tails,
     bulk: Bulk,
     slow_disk: SlowDisk,
-    /// Those that wait for what they are owed to be read into memory.
-    cold: Vec<ConnectionId>,
     cold_retry: Duration,
-    underway: Underway,
+    delivery: DeliveryChecks,
 }
 
 impl<F: Fs, T: Transport> Server<F, T> {
@@ -129,8 +124,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             limits,
             tls: Acceptor::default(),
             max_connections_per_ip: None,
-            refused: Refused::default(),
-            unauthenticated: VecDeque::new(),
+            refused: Refused::new(),
+            unauthenticated: DelayQueue::new(LOGIN_TIMEOUT),
             stalled: Warnings::default(),
             stall_check: None,
             deleted: DeletedFiles::new(),
@@ -142,9 +137,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             tails: Tails::default(),
             bulk: Bulk::new(),
             slow_disk: SlowDisk::default(),
-            cold: Vec::new(),
             cold_retry: Duration::ZERO,
-            underway: Underway::default(),
+            delivery: DeliveryChecks::new(),
         };
         server.broker.set_max_connections(limits.max_connections);
         server.buffer.budget = limits.read_budget;
@@ -237,7 +231,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.close();
         self.grant_memory();
         self.broker_deadline = self.broker.next_deadline();
-        if self.table.bulk_len() > 0 {
+        if !self.table.queues.bulk_input.is_empty() {
             self.bulk_input();
         }
         if self.broker.wants_check_ahead() && !self.table.has_work() {
@@ -276,15 +270,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Checks that every connection is in the queues that its state needs, so that none can hang.
     #[cfg(test)]
     fn check_schedule(&self) {
-        for (slot, connection) in self.table.connections() {
-            let id = connection.session.id();
-            let is_deferred = self.bulk.is_deferring(id);
-            self.table.check_queues(slot, connection, is_deferred);
-            if connection.stage != Stage::Dead {
-                self.underway.check_deadlines(connection);
-                assert!(!connection.is_cold() || self.cold.contains(&id));
-            }
-        }
+        self.table.check_queues();
+        self.delivery.check_deadlines(&self.table);
     }
 
     /// How long poll may wait.
@@ -297,10 +284,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         let deadlines = [
             self.broker_deadline,
-            (!self.cold.is_empty()).then_some(self.cold_retry),
-            self.underway.next_deadline(),
+            (!self.table.queues.cold.is_empty()).then_some(self.cold_retry),
+            self.delivery.linger.next_deadline(),
+            self.delivery.silence.next_deadline(),
             self.refused.next_deadline(),
-            self.unauthenticated.front().map(|(at, _)| *at),
+            self.unauthenticated.next_deadline(),
             self.broker.security_deadline(),
             self.broker.refusals_deadline(),
             self.tls.next_deadline(),
@@ -309,14 +297,18 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.deleted.next_check,
         ];
         let wait = earliest(&deadlines).map(|at| at.saturating_sub(self.turn_end));
-        earliest(&[wait, self.underway.pause(self.stopping.is_some())])
+        earliest(&[
+            wait,
+            self.delivery
+                .poll_interval(&self.table, self.stopping.is_some()),
+        ])
     }
 
     /// Records an event of the connection in `slot`, for the next turn.
     pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
         if let Some(connection) = self.table.get_mut(slot) {
-            connection.note(readiness);
-            self.table.schedule(slot);
+            connection.note_event(readiness);
+            self.table.enqueue(slot);
         }
     }
 
@@ -352,11 +344,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         session.note_admission(&mut self.broker.gate(now));
         let id = session.id();
         if self.broker.is_protected() || rules.is_login_required {
-            self.unauthenticated
-                .push_back((now.mono + LOGIN_TIMEOUT, id));
+            self.unauthenticated.push(id, now.mono);
         }
         log::debug!("connection={} peer={peer} refused={is_full}", id.0);
-        self.table.attend(slot);
+        self.table.reschedule(slot);
         slot
     }
 
@@ -367,17 +358,17 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.refused.end(&mut self.table, self.now);
         }
         self.broker.set_connections(self.table.served() as u64);
-        self.underway
-            .commit(&mut self.table, &mut self.broker, self.now);
+        self.delivery
+            .auto_commit(&mut self.table, &mut self.broker, self.now);
         self.serve_ready();
     }
 
     fn serve_ready(&mut self) {
         // Round robin: a connection with more to do queues up again, after these.
-        let mut waiting = self.table.ready_len();
+        let mut waiting = self.table.queues.input.len();
         let budget = Budget::new(self.phase_work);
         while waiting > 0 && !budget.is_spent() {
-            if let Some(slot) = self.table.take_ready(0) {
+            if let Some(slot) = self.table.queues.input.pop() {
                 self.serve(slot);
             }
             waiting -= 1;
@@ -388,17 +379,25 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // Light connections get a second budget, newest first, so that they wait neither for heavy ones nor for an earlier burst.
         // New connections get what is left of it.
         let budget = Budget::new(self.phase_work);
-        for is_heavy in [Some(false), None] {
+        for cost in [Cost::Light, Cost::Unknown] {
             let mut end = waiting;
             while end > 0
                 && !budget.is_spent()
-                && let Some(place) = self.table.last_ready(end, is_heavy)
-                && let Some(slot) = self.table.take_ready(place)
+                && let Some(place) = self.last_queued(end, cost)
+                && let Some(slot) = self.table.queues.input.pop_at(place)
             {
                 self.serve(slot);
                 (end, waiting) = (place, waiting - 1);
             }
         }
+    }
+
+    /// The last position before `end` in the input queue whose connection has that cost.
+    fn last_queued(&self, end: usize, cost: Cost) -> Option<usize> {
+        self.table.queues.input.iter().take(end).rposition(|&slot| {
+            let connection = self.table.get(slot);
+            connection.is_some_and(|connection| connection.load.last_input == cost)
+        })
     }
 
     /// Takes input from a connection.
@@ -420,8 +419,12 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.tls
             .input(connection, &mut self.buffer, memory, &mut turn);
         let bytes = pending + self.buffer.received_bytes;
-        self.bulk.note_input(connection, bytes, self.now.mono);
-        connection.is_heavy = Some(light.is_spent());
+        let is_deferred = self.bulk.note_input(connection, bytes, self.now.mono);
+        connection.load.last_input = if light.is_spent() {
+            Cost::Heavy
+        } else {
+            Cost::Light
+        };
         connection.queue_if_limited(memory);
         if !connection.session.is_waiting() {
             connection.account.end_grant();
@@ -430,7 +433,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if !session.awaits_flush() {
             self.shared.recycle(session);
         }
-        self.table.attend(slot);
+        if is_deferred && !self.table.queues.flush.contains(slot) {
+            self.table.queues.deferred_flush.push(slot);
+        }
+        self.table.reschedule(slot);
     }
 
     /// The durability point, and the answers to everything that it decided.
@@ -442,8 +448,14 @@ impl<F: Fs, T: Transport> Server<F, T> {
             work: Budget::new(self.phase_work),
             shared: &mut self.shared,
         };
-        self.table
-            .for_each_flushing(|session| session.flushed(&mut turn));
+        for _ in 0..self.table.queues.flush.len() {
+            if let Some(slot) = self.table.queues.flush.pop()
+                && let Some(connection) = self.table.get_mut(slot)
+            {
+                connection.session.flushed(&mut turn);
+                self.table.reschedule(slot);
+            }
+        }
     }
 
     fn is_tick_due(&self) -> bool {
@@ -469,17 +481,30 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     fn output(&mut self) {
         self.retry_cold();
-        let mut owing = self.table.take_owing();
         let used = std::mem::take(&mut self.slow_disk.output_work);
         let budget = Budget::new(self.phase_work - used.min(self.phase_work / 2));
-        owing.retain(|&slot| {
-            let must_wait = !self.may_send(slot, budget);
-            if !must_wait {
-                self.send(slot);
+        self.visit_output_queue(|server, slot| {
+            let may_send = server.may_send(slot, budget);
+            if may_send {
+                server.send(slot);
             }
-            must_wait
+            may_send
         });
-        self.table.recycle_owing(owing);
+    }
+
+    /// Offers each connection in the output queue to `send`, which returns whether it had its turn.
+    fn visit_output_queue(&mut self, mut send: impl FnMut(&mut Self, usize) -> bool) {
+        let mut skipped = Vec::new();
+        for _ in 0..self.table.queues.output.len() {
+            if let Some(slot) = self.table.queues.output.pop()
+                && !send(self, slot)
+            {
+                skipped.push(slot);
+            }
+        }
+        while let Some(slot) = skipped.pop() {
+            self.table.queues.output.push_front(slot);
+        }
     }
 
     #[inline]
@@ -497,18 +522,12 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         }
         let id = connection.session.id();
-        let waited = connection.cold_wait(self.now.mono);
-        let cold = if waited >= COLD_WAIT_MAX {
-            ColdReads::Force
-        } else {
-            ColdReads::Wait
-        };
         let owed = connection.session.backlog();
         connection.stream.limit_output(tls_room);
-        let progress = connection.output(cold);
+        let progress = connection.write_output(self.now.mono);
         let sent = owed.saturating_sub(connection.session.backlog());
         work::charge(work::CALL + usize::try_from(sent).unwrap_or(0));
-        self.underway
+        self.delivery
             .note_sent(connection, &mut self.broker, self.now);
         if let Some((_, last_taken)) = &mut self.stopping
             && progress != Progress::Cold
@@ -520,57 +539,59 @@ impl<F: Fs, T: Transport> Server<F, T> {
             Progress::Drained => {
                 self.shared.recycle(&mut connection.session);
                 if connection.session.is_closing() && connection.stage == Stage::Serving {
-                    connection.end(self.now.mono);
+                    connection.shut_down(self.now.mono);
                     if connection.stage == Stage::Lingering {
-                        self.underway.linger(id, self.now.mono);
+                        self.delivery.linger.push(id, self.now.mono);
                     }
-                    return self.table.attend(slot);
+                    return self.table.reschedule(slot);
                 }
             }
-            Progress::Cold => {
-                // The first one sets the time: one more must not put off the others.
-                if self.cold.is_empty() {
-                    self.cold_retry = self.now.mono + COLD_RETRY;
-                }
-                self.cold.push(id);
-            }
-            Progress::Blocked | Progress::Budget => {}
+            Progress::Cold | Progress::Blocked | Progress::Budget => {}
         }
         self.tails.note_sent(connection);
-        self.table.attend(slot);
+        if progress == Progress::Cold {
+            // The first one sets the time: one more must not put off the others.
+            if self.table.queues.cold.is_empty() {
+                self.cold_retry = self.now.mono + COLD_RETRY;
+            }
+            self.table.queues.cold.push(slot);
+        }
+        self.table.reschedule(slot);
     }
 
     /// Looks again for what was not in memory.
     fn retry_cold(&mut self) {
-        if self.cold.is_empty() || self.now.mono < self.cold_retry {
+        if self.now.mono < self.cold_retry {
             return;
         }
-        for id in std::mem::take(&mut self.cold) {
-            if let Some((slot, connection)) = self.table.find(id) {
-                connection.look_again();
-                self.table.attend(slot);
-            }
+        while let Some(slot) = self.table.queues.cold.pop()
+            && let Some(connection) = self.table.get_mut(slot)
+        {
+            connection.retry_cold();
+            self.table.reschedule(slot);
         }
     }
 
     fn close(&mut self) {
         let now = self.now;
         let is_stopping = self.stopping.is_some();
-        let has_taken = self
-            .underway
-            .end(&mut self.table, &mut self.buffer, now.mono, is_stopping);
+        let has_taken =
+            self.delivery
+                .close_lingering(&mut self.table, &mut self.buffer, now.mono, is_stopping);
         if has_taken && let Some((_, last_taken)) = &mut self.stopping {
             *last_taken = now.mono;
         }
-        let (broker, budget) = (&mut self.broker, Budget::new(self.phase_work));
-        self.table.bury(budget, |mut connection| {
-            commit_taken(&mut connection, broker, now);
+        self.delivery.drop_silent(&mut self.table, now.mono);
+        let budget = Budget::new(self.phase_work);
+        while !budget.is_spent()
+            && let Some(mut connection) = self.table.remove_next_dead()
+        {
+            work::charge(work::FILE);
+            commit_delivered(&mut connection, &mut self.broker, now);
             let id = connection.session.id();
-            broker.forget(id);
-            self.underway.forget(id);
-            self.cold.retain(|queued| *queued != id);
+            self.broker.forget(id);
             log::debug!("connection={} closed", id.0);
-        });
+        }
     }
 }
 

@@ -52,7 +52,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let (previous, responded_at) = self.slow_disk.previous.take()?;
         let is_lone_client = writes == previous && writes != Writes::Several;
         // A request that waits for the next turn must not continue in this one.
-        if is_lone_client || self.table.ready_len() > 0 {
+        if is_lone_client || !self.table.queues.input.is_empty() {
             return None;
         }
         let end = responded_at + (sync_time / PAUSES_PER_SYNC).min(PAUSE_MAX);
@@ -78,7 +78,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     fn waiting_writes(&self) -> Option<Writes> {
-        let mut sessions = self.table.flushing();
+        let slots = self.table.queues.flush.iter();
+        let mut sessions = slots.filter_map(|&slot| Some(&self.table.get(slot)?.session));
         let first = sessions.next()?;
         if first.is_pipelining() || sessions.next().is_some() {
             Some(Writes::Several)
@@ -91,18 +92,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(super) fn early_output(&mut self) {
         self.retry_cold();
         let budget = Budget::new((self.phase_work / 2).saturating_sub(self.slow_disk.output_work));
-        let mut slots = self.table.take_owing();
-        slots.retain(|&slot| {
-            let connection = self.table.get_mut(slot);
-            let is_early = connection.is_some_and(|it| it.session.may_send_early(&self.shared));
+        self.visit_output_queue(|server, slot| {
+            let connection = server.table.get(slot);
+            let is_early = connection.is_some_and(|it| it.session.may_send_early(&server.shared));
             let mut sends = 0;
-            while is_early && sends < EARLY_SENDS && self.may_send(slot, budget) {
-                self.send(slot);
+            while is_early && sends < EARLY_SENDS && server.may_send(slot, budget) {
+                server.send(slot);
                 sends += 1;
             }
-            sends == 0
+            sends > 0
         });
-        self.table.recycle_owing(slots);
         self.slow_disk.output_work += budget.used();
     }
 }

@@ -69,8 +69,8 @@ impl Tails {
 
     /// Looks at a tail of which some was sent: at half the limit it goes on.
     pub(super) fn note_sent(&mut self, connection: &mut Connection<impl Fs, impl Transport>) {
-        if connection.is_held && connection.session.releases_stream() {
-            connection.is_held = false;
+        if connection.is_stream_paused && connection.session.releases_stream() {
+            connection.is_stream_paused = false;
             self.pending.push_back(connection.session.id());
         }
     }
@@ -114,7 +114,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 // A consumer learns of a change of its partitions even while it gets no records.
                 let is_held = session.holds_stream(&mut self.broker.gate(self.now));
                 if (is_held || session.needs_memory()) && !self.broker.has_notice(id) {
-                    connection.is_held |= is_held;
+                    connection.is_stream_paused |= is_held;
                     break;
                 }
                 if budget.is_spent() {
@@ -137,8 +137,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.shared.recycle(&mut connection.session);
         }
         connection.account.end_grant();
-        self.underway.note_owed(connection, self.now.mono);
-        self.table.attend(slot);
+        self.delivery
+            .watch_auto_commits(&mut self.table, slot, self.now.mono);
+        self.table.reschedule(slot);
     }
 }
 

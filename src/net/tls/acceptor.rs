@@ -1,16 +1,16 @@
 //! Offers TLS to new connections, and limits the time that handshakes take.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{ConnectionId, Now};
+use crate::api::Now;
 use crate::broker::{Broker, NeedsTls};
 use crate::clock::{Warnings, earliest};
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
 use crate::net::memory::Memory;
+use crate::net::queues::DelayQueue;
 use crate::net::rules::{ListenerRules, Plaintext};
 use crate::net::table::Table;
 use crate::net::transport::Transport;
@@ -30,17 +30,30 @@ pub(super) const STEPS_PER_TURN: usize = 4;
 const LOGGED_MAX: usize = 10;
 
 /// The server's TLS settings and its handshakes in progress. The default has no TLS.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Acceptor {
     files: Option<Rc<RefCell<IdentityFiles>>>,
     /// Handshake steps in this turn.
     steps: usize,
-    /// The nearest first. Entries of finished handshakes stay until they are due.
-    deadlines: VecDeque<(Duration, ConnectionId)>,
+    /// Entries of finished handshakes stay until they are due.
+    handshakes: DelayQueue,
     warnings: Warnings,
     /// The causes of failures that were logged since `warnings` was last due.
     logged: Vec<String>,
     expiry: Expiry,
+}
+
+impl Default for Acceptor {
+    fn default() -> Self {
+        Self {
+            files: None,
+            steps: 0,
+            handshakes: DelayQueue::new(HANDSHAKE_TIMEOUT),
+            warnings: Warnings::default(),
+            logged: Vec::new(),
+            expiry: Expiry::default(),
+        }
+    }
 }
 
 impl Acceptor {
@@ -97,7 +110,7 @@ impl Acceptor {
 
     #[inline]
     pub(in crate::net) fn next_deadline(&self) -> Option<Duration> {
-        let handshake = self.deadlines.front().map(|(deadline, _)| *deadline);
+        let handshake = self.handshakes.next_deadline();
         let expiry = self
             .files
             .as_ref()
@@ -113,21 +126,19 @@ impl Acceptor {
         now: Duration,
     ) {
         self.steps = 0;
-        while let Some((_, id)) = self
-            .deadlines
-            .pop_front_if(|(deadline, _)| *deadline <= now)
-        {
+        while let Some(id) = self.handshakes.pop_due(now) {
             if let Some((slot, connection)) = table.find(id)
                 && connection.stream.is_handshaking()
             {
                 self.log_failure(connection, "the handshake timed out", now);
                 connection.stage = Stage::Dead;
-                table.attend(slot);
+                table.reschedule(slot);
             }
         }
     }
 
-    /// Runs [`Connection::input`], unless that could exceed the turn's handshake steps; the connection then stays ready.
+    /// Runs [`Connection::read_input`], unless that could exceed the turn's handshake steps; the
+    /// connection then stays ready.
     #[inline]
     pub(in crate::net) fn input<F: Fs>(
         &mut self,
@@ -140,7 +151,7 @@ impl Acceptor {
         if self.steps >= STEPS_PER_TURN && (was_handshaking || connection.stream.is_undecided()) {
             return;
         }
-        connection.input(buffer, memory, turn);
+        connection.read_input(buffer, memory, turn);
         let now = turn.gate.now().mono;
         let has_begun = !was_handshaking && connection.stream.is_handshaking();
         self.steps += usize::from(was_handshaking || has_begun);
@@ -150,8 +161,7 @@ impl Acceptor {
                 .session
                 .list_refusal("TLS_FAILED", &cause, &mut turn.gate);
         } else if has_begun {
-            self.deadlines
-                .push_back((now + HANDSHAKE_TIMEOUT, connection.session.id()));
+            self.handshakes.push(connection.session.id(), now);
         }
     }
 

@@ -36,6 +36,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use super::*;
+use crate::api::ConnectionId;
 use crate::broker::Settings;
 use crate::clock::ManualClock;
 use crate::format::{batch::BatchBuilder, compression::Codec};

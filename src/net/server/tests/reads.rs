@@ -64,7 +64,7 @@ fn long_reads_take_short_turns_and_all_finish_with_little_memory() {
     rig.turn();
     assert_eq!(readers[0].text(), "");
     rig.server.table.get_mut(readers[0].slot).unwrap().stage = Stage::Dead;
-    rig.server.table.attend(readers[0].slot);
+    rig.server.table.reschedule(readers[0].slot);
     rig.settle_in_short_turns(3);
     for reader in &readers[1..] {
         assert!(reader.text().starts_with("OK 100 100 100 5000100\n"));

@@ -6,7 +6,7 @@ use super::*;
 #[track_caller]
 fn assert_slot_is_reusable(rig: &mut Rig, old: &Client) {
     rig.server.table.get_mut(old.slot).unwrap().stage = Stage::Dead;
-    rig.server.table.attend(old.slot);
+    rig.server.table.reschedule(old.slot);
     rig.turn();
     assert!(old.is_closed());
     let new = rig.connect("PUT other x\n");

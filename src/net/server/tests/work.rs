@@ -176,7 +176,7 @@ fn members_without_partitions_cause_no_assignment_and_leave_over_several_turns()
     assert!(work.used() < 800 * crate::work::FILE, "{}", work.used());
     for member in &members[1..] {
         rig.server.table.get_mut(member.slot).unwrap().stage = Stage::Dead;
-        rig.server.table.attend(member.slot);
+        rig.server.table.reschedule(member.slot);
     }
     rig.settle_in_short_turns(2);
     assert!(members[0].text().ends_with("# assigned 0,1\n"));

@@ -1,0 +1,70 @@
+//! What a connection knows about its socket.
+//!
+//! Events are edge-triggered: each change is reported once. So the connection remembers an event
+//! until a read or write shows that it no longer holds.
+
+use super::transport::Readiness;
+
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags of epoll")]
+pub(super) struct SocketState {
+    /// Whether a read may return bytes or EOF.
+    pub(super) is_readable: bool,
+    /// Whether the send buffer may have room.
+    pub(super) is_writable: bool,
+    /// Whether the peer has closed both directions, or reset the connection.
+    pub(super) is_closed: bool,
+    /// Whether the peer has sent urgent data. A read stops there, although more bytes may follow.
+    has_urgent_data: bool,
+    eof: Eof,
+}
+
+/// Whether an event has reported the peer's EOF. Unread bytes may still precede it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Eof {
+    NotReported,
+    Reported,
+    /// The peer has also been probed for whether it still reads.
+    Probed,
+}
+
+impl SocketState {
+    pub(super) fn new() -> Self {
+        Self {
+            is_readable: false,
+            is_writable: true,
+            is_closed: false,
+            has_urgent_data: false,
+            eof: Eof::NotReported,
+        }
+    }
+
+    pub(super) fn note_event(&mut self, event: Readiness) {
+        self.is_readable |= event.readable || event.read_closed || event.error;
+        self.is_writable |= event.writable;
+        self.is_closed |= event.error || event.write_closed;
+        self.has_urgent_data |= event.urgent;
+        if event.read_closed && self.eof == Eof::NotReported {
+            self.eof = Eof::Reported;
+        }
+    }
+
+    /// Whether a short read has emptied the socket, which saves the read that would block.
+    ///
+    /// By epoll(7) it has, and further bytes or a later EOF raise a new event. An EOF that was
+    /// already reported raises none, and neither do the bytes after urgent data. Descriptors that
+    /// are passed over a Unix socket also end a read; a client that sends those waits until it
+    /// sends more.
+    pub(super) fn is_emptied_by_short_read(&self) -> bool {
+        self.eof == Eof::NotReported && !self.has_urgent_data
+    }
+
+    /// Returns true once after the peer's EOF: the caller must then probe the peer.
+    pub(super) fn begin_probe(&mut self) -> bool {
+        let is_due = self.eof == Eof::Reported;
+        if is_due {
+            self.eof = Eof::Probed;
+        }
+        is_due
+    }
+}
