@@ -170,20 +170,13 @@ impl<F: Fs> EventLoop<F> {
         polled.and(closed)
     }
 
+    /// One iteration of the loop. `server/turn.rs` describes its phases.
     fn turn(&mut self) -> io::Result<()> {
-        let accept_at = self.listener.as_ref().and_then(Listener::next_deadline);
-        let due = earliest(&[accept_at, self.heap.next_deadline()]);
-        let due_in = due.map(|at| at.saturating_sub(self.server.now().mono));
-        let timeout = earliest(&[self.server.timeout(), due_in]);
-        let timeout = self.server.begin_wait(timeout);
+        let timeout = self.server.begin_wait(self.timeout());
         let timeout = self.server.wait_for_bulk_sync(timeout);
-        self.wait(timeout)?;
+        self.poll(timeout)?;
         let now = self.server.now();
-        if self.heap.next_check <= now.mono
-            && self.heap.check(&self.server.broker.limit_usage(), now.mono)
-        {
-            crate::sys::trim_heap();
-        }
+        self.trim_heap(now);
         if self.note_events(now) {
             self.check_stop(now);
         }
@@ -201,8 +194,26 @@ impl<F: Fs> EventLoop<F> {
         Ok(())
     }
 
+    /// How long poll may wait: for the server's timers, the end of a pause in accepting, or a check
+    /// of the heap.
+    fn timeout(&self) -> Option<Duration> {
+        let accept_at = self.listener.as_ref().and_then(Listener::next_deadline);
+        let due = earliest(&[accept_at, self.heap.next_deadline()]);
+        let due_in = due.map(|at| at.saturating_sub(self.server.now().mono));
+        earliest(&[self.server.timeout(), due_in])
+    }
+
+    /// Returns freed memory to the system, if a check is due and finds enough.
+    fn trim_heap(&mut self, now: Now) {
+        if self.heap.next_check <= now.mono
+            && self.heap.check(&self.server.broker.limit_usage(), now.mono)
+        {
+            crate::sys::trim_heap();
+        }
+    }
+
     #[inline]
-    fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+    fn poll(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         match self.poll.poll(&mut self.events, timeout) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {
                 self.events.clear();
@@ -216,7 +227,7 @@ impl<F: Fs> EventLoop<F> {
     #[cold]
     fn pause(&mut self, pause: Duration, now: Now) -> io::Result<()> {
         std::thread::sleep(pause);
-        self.wait(Some(Duration::ZERO))?;
+        self.poll(Some(Duration::ZERO))?;
         if self.note_events(now) {
             // A stop would drop the input of requests that have started. This raises its event again for the next turn.
             let registry = self.poll.registry();
@@ -227,7 +238,7 @@ impl<F: Fs> EventLoop<F> {
         Ok(())
     }
 
-    /// Returns whether the stop socket has an event.
+    /// Passes each event to the owner of its socket. Returns whether the stop socket has one.
     fn note_events(&mut self, now: Now) -> bool {
         let mut is_stopped = false;
         let mut has_control = false;

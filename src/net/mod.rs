@@ -1,8 +1,33 @@
-//! The edge: sockets, the event loop, and the time as a value.
+//! The event loop: one thread, one mio poll, and a slab of connections.
 //!
-//! [`EventLoop`] polls and accepts; `server` owns the connections, the clock and the broker, and runs turns of fixed phases. What a connection says is the
-//! business of its session, which sees bytes and the broker but no socket; the socket around it is in
-//! `connection`. Everything below this module is handed `now`.
+//! This module owns the sockets, the clock and the broker, and decides whose turn it is. What the
+//! bytes mean is the job of a connection's session, which sees the broker but no socket. Everything
+//! below this module gets the time as a value.
+//!
+//! Read it in this order:
+//!
+//! | File | Subject |
+//! |---|---|
+//! | `event_loop.rs` | [`EventLoop`] polls, accepts, and runs one turn of the server |
+//! | `server/turn.rs` | the phases of a turn, and every step in its order |
+//! | `table.rs`, `queues.rs` | the slab, and the queues in which connections wait |
+//! | `connection.rs`, `readiness.rs` | one socket, and the way to its read and write buffers |
+//! | `server/input.rs` | which connections are read |
+//! | `server/flush.rs` | why no response overtakes its sync |
+//! | `server/wakeups.rs` | long polls and streams |
+//! | `server/output.rs` | which connections are sent to |
+//! | `server/timers.rs` | how long poll sleeps |
+//!
+//! The other files each add one concern:
+//!
+//! | Concern | Files |
+//! |---|---|
+//! | latency under load | `server/bulk.rs`, `server/slow_disk.rs` |
+//! | memory | `memory.rs`, `server/budgets.rs`, `stall.rs`, `heap.rs` |
+//! | listening | `bind.rs`, `listener.rs`, `control.rs`, `rules.rs`, `options.rs` |
+//! | admission | `refused.rs`, `server/logins.rs` |
+//! | closing | `delivery.rs`, `server/deleted_files.rs`, `server/stop.rs` |
+//! | byte streams | `transport.rs`, `socket.rs`, `tls/` |
 
 #![forbid(unsafe_code)]
 

@@ -449,7 +449,7 @@ impl<F: Fs> Session<F> {
         handler: impl FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
     ) -> usize {
         if !carried.profile.is_independent {
-            self.held_until = turn.shared.flushed_turns + 1;
+            self.required_flushes = turn.shared.completed_flushes + 1;
         }
         self.outbox.adopt(&mut turn.shared.spare_buffers);
         let (start, backlog) = (self.outbox.tail_mut().len(), self.outbox.len());

@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     /// The pauses that the monotonic clock had left out when this turn began.
     pub(crate) paused: Duration,
     /// The number of turns that have flushed, and have written the responses that waited for it.
-    pub(crate) flushed_turns: u64,
+    pub(crate) completed_flushes: u64,
     /// Whether a request waits for `clients`, the JSON of all connections.
     wants_clients: bool,
     clients: Option<Vec<u8>>,
@@ -81,7 +81,7 @@ impl Shared {
             tail_lines: line::TailLines::default(),
             traces: activity::Traces::default(),
             paused: Duration::ZERO,
-            flushed_turns: 0,
+            completed_flushes: 0,
             wants_clients: false,
             clients: None,
             #[cfg(feature = "schemas")]
@@ -136,8 +136,8 @@ pub(crate) struct Session<F: Fs> {
     awaits: Option<Event>,
     /// The responses that wait for a shared flush.
     unflushed: u64,
-    /// Its output may rely on a flush until [`Shared::flushed_turns`] reaches this.
-    held_until: u64,
+    /// See [`Self::required_flushes`].
+    required_flushes: u64,
     /// The memory of a response that takes several turns to build.
     unfinished_bytes: usize,
     flow: Flow,
@@ -167,7 +167,7 @@ impl<F: Fs> Session<F> {
             memory: ResponseMemory::default(),
             awaits: None,
             unflushed: 0,
-            held_until: 0,
+            required_flushes: 0,
             unfinished_bytes: 0,
             flow: Flow::default(),
             is_unauthenticated: false,
@@ -199,9 +199,16 @@ impl<F: Fs> Session<F> {
         self.unflushed > 1
     }
 
-    /// Whether its output may be sent ahead of the output phase. Sending must neither end the connection nor commit `ack=auto` offsets.
-    pub(crate) fn may_send_early(&self, shared: &Shared) -> bool {
-        self.held_until <= shared.flushed_turns && !self.is_closing && !self.has_receipts()
+    /// Its output may rely on a pending flush until [`Shared::completed_flushes`] reaches this
+    /// number. Each step of a request that is not independent raises it to the next flush.
+    /// `net/server/flush.rs` decides when output is sent.
+    pub(crate) fn required_flushes(&self) -> u64 {
+        self.required_flushes
+    }
+
+    /// Whether it still takes requests, that is, [`Self::finish`] has not been called.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.is_closing
     }
 
     /// Whether it waits for [`Self::wake`].

@@ -4,6 +4,9 @@
 //! gathers appends while the disk writes them, and is then synced in the background. At last all deferred partitions join an ordinary
 //! flush together, which syncs whatever is left and decides on the appends. Anything unusual, such as an error or another client's append
 //! to one of them, only makes them join early.
+//!
+//! `net/server/flush.rs` holds back their responses meanwhile, and chooses each flush's
+//! [`Deferral`].
 
 use std::time::Duration;
 

@@ -56,7 +56,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 connection.account.grant_response();
                 connection.session.set_response_room(None);
                 if connection.session.is_waiting() {
-                    self.tails.retry(id);
+                    self.wakeups.retry(id);
                 }
                 self.table.reschedule(slot);
             }

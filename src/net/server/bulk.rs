@@ -1,13 +1,12 @@
 //! Keeps connections that send a lot, such as a backfill, from delaying the others.
 //!
 //! A bulk connection is read at the end of a turn, when the others have their responses, and only for a short slice. For the broker, that
-//! is the start of the next turn's input. The flush of its appends may be deferred: see `broker/write/deferred.rs`.
+//! is the start of the next turn's input. The flush of its appends may be deferred: see `flush.rs`.
 
 use std::time::Duration;
 
-use crate::broker::Deferral;
 use crate::fs::Fs;
-use crate::net::connection::Connection;
+use crate::net::connection::Load;
 use crate::net::transport::Transport;
 use crate::session::input::READ_BYTES;
 use crate::work::Budget;
@@ -34,10 +33,8 @@ const SYNC_POLL: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(super) struct Bulk {
     large_bytes: usize,
-    /// Whether a bulk connection needs the very next flush.
-    must_flush: bool,
-    /// Whether any was served since the last flush.
-    has_input: bool,
+    /// Whether a bulk connection was served since the last flush.
+    pub(super) has_unflushed_input: bool,
     /// When another connection last had input.
     last_other: Option<Duration>,
 }
@@ -46,8 +43,7 @@ impl Bulk {
     pub(super) fn new() -> Self {
         Self {
             large_bytes: LARGE_INPUT_BYTES,
-            must_flush: false,
-            has_input: false,
+            has_unflushed_input: false,
             last_other: None,
         }
     }
@@ -57,29 +53,16 @@ impl Bulk {
         self.last_other.is_some_and(|at| now < at + SLICING_TIME)
     }
 
-    /// Classifies a connection after its input, which had so many bytes. Returns whether it now
-    /// waits for the flush of bulk appends.
+    /// Decides whether a connection counts as a bulk connection, after an input of so many bytes.
     #[inline]
-    pub(super) fn note_input(
-        &mut self,
-        connection: &mut Connection<impl Fs, impl Transport>,
-        bytes: usize,
-        now: Duration,
-    ) -> bool {
-        let was_bulk = connection.load.is_bulk();
+    pub(super) fn classify(&mut self, load: &mut Load, bytes: usize, now: Duration) {
         if bytes >= self.large_bytes {
-            connection.load.bulk_inputs = SMALL_INPUTS_MAX;
-        } else if was_bulk {
-            connection.load.bulk_inputs -= 1;
+            load.bulk_inputs = SMALL_INPUTS_MAX;
+        } else if load.is_bulk() {
+            load.bulk_inputs -= 1;
         } else {
             self.last_other = Some(now);
         }
-        let is_deferred = was_bulk && connection.session.awaits_flush();
-        if is_deferred {
-            self.must_flush |=
-                !connection.load.is_bulk() || !connection.session.awaits_only_appends();
-        }
-        is_deferred
     }
 }
 
@@ -92,7 +75,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Takes input from bulk connections, round robin.
-    pub(super) fn bulk_input(&mut self) {
+    pub(super) fn serve_bulk_queue(&mut self) {
         if self.broker.is_syncing_deferred() {
             return;
         }
@@ -116,27 +99,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         self.broker.end_bulk_input();
         self.buffer.budget = self.limits.read_budget;
-        self.bulk.has_input = true;
-    }
-
-    /// Flushes the broker. Bulk connections get their responses with the others, unless their appends are deferred.
-    #[inline]
-    pub(super) fn flush_broker(&mut self) {
-        let deferral =
-            if !self.broker.has_deferred() || self.bulk.must_flush || self.stopping.is_some() {
-                Deferral::End
-            } else if self.table.queues.bulk_input.is_empty() || self.is_tick_due() {
-                Deferral::Sync
-            } else {
-                Deferral::Gather
-            };
-        self.broker.flush_deferring(deferral, &*self.clock);
-        (self.bulk.has_input, self.bulk.must_flush) = (false, false);
-        if !self.broker.has_deferred() {
-            while let Some(slot) = self.table.queues.deferred_flush.pop() {
-                self.table.enqueue(slot);
-            }
-        }
+        self.bulk.has_unflushed_input = true;
     }
 
     /// While only bulk connections are active, spends poll's timeout on waiting for their sync,
@@ -162,7 +125,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.broker.is_syncing_deferred() {
             return Some(SYNC_POLL);
         }
-        let has_work = self.bulk.has_input
+        let has_work = self.bulk.has_unflushed_input
             || !self.table.queues.bulk_input.is_empty()
             || self.broker.has_deferred();
         has_work.then_some(Duration::ZERO)

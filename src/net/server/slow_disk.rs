@@ -1,6 +1,8 @@
 //! What a turn does before it waits for a slow disk, so that a record passes two syncs at most on its way to a consumer.
 //!
-//! - **Early output.** Responses that do not depend on the sync are sent before it.
+//! - **Early output.** Responses that do not depend on the sync are sent before it. `flush.rs`
+//!   decides which those are. None is sent while a change of the policy has not reached the
+//!   connections.
 //! - **A pause.** Producers send their next requests just after their acknowledgements, and would miss a sync that starts at once. So a
 //!   sync keeps a short distance from the output of the previous one, and the turn takes input again. Turns without writes never pause.
 
@@ -62,7 +64,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// Takes the input that has arrived during the pause.
     pub(crate) fn resume_turn(&mut self) {
-        self.serve_ready();
+        self.serve_input_queue();
         self.slow_disk.writes = self.waiting_writes();
         if !self.broker.has_policy_change() {
             self.early_output();
@@ -93,10 +95,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.retry_cold();
         let budget = Budget::new((self.phase_work / 2).saturating_sub(self.slow_disk.output_work));
         self.visit_output_queue(|server, slot| {
-            let connection = server.table.get(slot);
-            let is_early = connection.is_some_and(|it| it.session.may_send_early(&server.shared));
+            let is_early = server.may_send_early(slot);
             let mut sends = 0;
-            while is_early && sends < EARLY_SENDS && server.may_send(slot, budget) {
+            while is_early && sends < EARLY_SENDS && server.fits_budget(slot, budget) {
                 server.send(slot);
                 sends += 1;
             }

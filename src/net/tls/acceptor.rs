@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::api::Now;
 use crate::broker::{Broker, NeedsTls};
-use crate::clock::{Warnings, earliest};
+use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
 use crate::net::memory::Memory;
@@ -109,13 +109,13 @@ impl Acceptor {
     }
 
     #[inline]
-    pub(in crate::net) fn next_deadline(&self) -> Option<Duration> {
-        let handshake = self.handshakes.next_deadline();
-        let expiry = self
-            .files
-            .as_ref()
-            .and_then(|files| self.expiry.next_deadline(&files.borrow()));
-        earliest(&[handshake, expiry])
+    pub(in crate::net) fn handshake_deadline(&self) -> Option<Duration> {
+        self.handshakes.next_deadline()
+    }
+
+    #[inline]
+    pub(in crate::net) fn certificate_deadline(&self) -> Option<Duration> {
+        self.expiry.next_deadline(&self.files.as_ref()?.borrow())
     }
 
     /// Resets the turn's budget, and closes connections whose handshake has timed out.
@@ -140,7 +140,7 @@ impl Acceptor {
     /// Runs [`Connection::read_input`], unless that could exceed the turn's handshake steps; the
     /// connection then stays ready.
     #[inline]
-    pub(in crate::net) fn input<F: Fs>(
+    pub(in crate::net) fn read_input<F: Fs>(
         &mut self,
         connection: &mut Connection<F, impl Transport>,
         buffer: &mut ReadBuffer,

@@ -42,6 +42,7 @@ use crate::clock::ManualClock;
 use crate::format::{batch::BatchBuilder, compression::Codec};
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
+use crate::net::connection::Stage;
 use crate::net::rules::ListenerRules;
 use crate::outbox::Sink;
 use crate::protocol::wire::Call;

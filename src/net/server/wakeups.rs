@@ -1,6 +1,7 @@
-//! Schedules the sessions that the broker wakes: waiting requests and streams.
+//! Runs the sessions that the broker wakes: long polls, other waiting requests, and streams.
 //!
-//! Waking many goes in slices: a turn hands out so much, and the rest waits for the next turn.
+//! A stream is a TAIL or a CONSUME. Many sessions can wake at once, so each turn has a budget for
+//! them, and the rest wait for the next turn.
 
 use std::collections::VecDeque;
 
@@ -13,23 +14,22 @@ use crate::work;
 
 use super::Server;
 
-/// How many answers and events are handed out in one turn at most: to those that wake, and as many to those that a budget stopped or that were
-/// held.
+/// The most responses and stream events of one budget.
 const EVENTS_PER_TURN: usize = 512;
 
-/// About how many bytes of them.
+/// About the most bytes of one budget.
 const BYTES_PER_TURN: u64 = 512 * 1024;
 
-/// Sessions that have something to get.
 #[derive(Debug, Default)]
-pub(super) struct Tails {
-    /// Those that a budget stopped.
-    pending: VecDeque<ConnectionId>,
-    /// Whether the broker may know of more that are ready.
+pub(super) struct Wakeups {
+    /// The sessions that were woken before, but had to wait for a budget, for memory or for their
+    /// peer.
+    retries: VecDeque<ConnectionId>,
+    /// Whether the broker may have more sessions to wake.
     is_unfinished: bool,
 }
 
-/// What a turn may still hand out.
+/// What wakeups may still produce in this turn.
 #[derive(Debug)]
 struct Budget {
     events: usize,
@@ -56,44 +56,45 @@ impl Budget {
     }
 }
 
-impl Tails {
+impl Wakeups {
     /// Whether a budget stopped the last slice.
     pub(super) fn is_unfinished(&self) -> bool {
-        self.is_unfinished || !self.pending.is_empty()
+        self.is_unfinished || !self.retries.is_empty()
     }
 
     /// Wakes a session again that waited for memory or for the next budget.
     pub(super) fn retry(&mut self, id: ConnectionId) {
-        self.pending.push_back(id);
+        self.retries.push_back(id);
     }
 
-    /// Looks at a tail of which some was sent: at half the limit it goes on.
-    pub(super) fn note_sent(&mut self, connection: &mut Connection<impl Fs, impl Transport>) {
+    /// Wakes a paused stream again, once its backlog has fallen to half the limit.
+    pub(super) fn resume_stream(&mut self, connection: &mut Connection<impl Fs, impl Transport>) {
         if connection.is_stream_paused && connection.session.releases_stream() {
             connection.is_stream_paused = false;
-            self.pending.push_back(connection.session.id());
+            self.retries.push_back(connection.session.id());
         }
     }
 }
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Wakes the sessions that the broker names, then those that a budget stopped earlier.
+    /// Wakes the sessions that the broker names, then the retries of earlier turns.
     pub(super) fn wake_sessions(&mut self) {
-        // Each kind has its own budget: tails that are far behind must not keep a long poll from its deadline.
+        // Each kind has its own budget: lagging streams must not make a long poll miss its
+        // deadline.
         let mut budget = Budget::of_turn();
-        let behind = self.tails.pending.len();
-        self.tails.is_unfinished = true;
+        let earlier = self.wakeups.retries.len();
+        self.wakeups.is_unfinished = true;
         while !budget.is_spent() {
             let Some(id) = self.broker.next_ready(self.now) else {
-                self.tails.is_unfinished = false;
+                self.wakeups.is_unfinished = false;
                 break;
             };
             self.wake(id, &mut budget);
         }
         let mut budget = Budget::of_turn();
-        for _ in 0..behind {
+        for _ in 0..earlier {
             // The rest keep their places, so that each gets its turn.
-            let Some(id) = self.tails.pending.pop_front_if(|_| !budget.is_spent()) else {
+            let Some(id) = self.wakeups.retries.pop_front_if(|_| !budget.is_spent()) else {
                 break;
             };
             self.wake(id, &mut budget);
@@ -112,13 +113,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
             let session = &mut connection.session;
             while session.is_waiting() && connection.stage == Stage::Serving {
                 // A consumer learns of a change of its partitions even while it gets no records.
-                let is_held = session.holds_stream(&mut self.broker.gate(self.now));
-                if (is_held || session.needs_memory()) && !self.broker.has_notice(id) {
-                    connection.is_stream_paused |= is_held;
+                let is_paused = session.holds_stream(&mut self.broker.gate(self.now));
+                if (is_paused || session.needs_memory()) && !self.broker.has_notice(id) {
+                    connection.is_stream_paused |= is_paused;
                     break;
                 }
                 if budget.is_spent() {
-                    self.tails.retry(id);
+                    self.wakeups.retry(id);
                     break;
                 }
                 let before = session.backlog();

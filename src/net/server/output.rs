@@ -1,0 +1,117 @@
+//! The output phase: which connections are sent to in a turn, and what follows a send.
+
+use std::time::Duration;
+
+use crate::fs::Fs;
+use crate::net::connection::Stage;
+use crate::net::transport::Transport;
+use crate::outbox::Progress;
+use crate::work::{self, Budget};
+
+use super::Server;
+
+/// Output up to this size is sent even after the phase's budget is spent.
+const SMALL_OUTPUT_BYTES: u64 = 16 * 1024;
+
+/// The interval at which output is tried again that was not in the page cache.
+const COLD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
+
+impl<F: Fs, T: Transport> Server<F, T> {
+    /// Sends to each queued connection once, with the budget that early output has left.
+    pub(super) fn send_output_queue(&mut self) {
+        let used = std::mem::take(&mut self.slow_disk.output_work);
+        let budget = Budget::new(self.phase_work - used.min(self.phase_work / 2));
+        self.visit_output_queue(|server, slot| {
+            let fits = server.fits_budget(slot, budget);
+            if fits {
+                server.send(slot);
+            }
+            fits
+        });
+    }
+
+    /// Offers each queued connection to `try_send`, which returns false to skip it. Skipped
+    /// connections come first the next time, before those that were sent something and have more.
+    pub(super) fn visit_output_queue(
+        &mut self,
+        mut try_send: impl FnMut(&mut Self, usize) -> bool,
+    ) {
+        let mut skipped = Vec::new();
+        for _ in 0..self.table.queues.output.len() {
+            if let Some(slot) = self.table.queues.output.pop()
+                && !try_send(self, slot)
+            {
+                skipped.push(slot);
+            }
+        }
+        while let Some(slot) = skipped.pop() {
+            self.table.queues.output.push_front(slot);
+        }
+    }
+
+    #[inline]
+    pub(super) fn fits_budget(&self, slot: usize, budget: Budget) -> bool {
+        let connection = self.table.get(slot);
+        !budget.is_spent() || connection.is_none_or(|it| it.session.backlog() <= SMALL_OUTPUT_BYTES)
+    }
+
+    /// Writes to one connection's socket. After the last response of a closing session, it shuts
+    /// the connection down.
+    pub(super) fn send(&mut self, slot: usize) {
+        debug_assert!(self.is_output_released(slot), "output overtakes its flush");
+        let Some((connection, memory)) = self.table.get_with_memory(slot) else {
+            return;
+        };
+        if !connection.wants_output() {
+            return;
+        }
+        let now = self.now;
+        let backlog = connection.session.backlog();
+        connection.stream.limit_output(memory.tls_room());
+        let progress = connection.write_output(now.mono);
+        let sent = backlog.saturating_sub(connection.session.backlog());
+        work::charge(work::CALL + usize::try_from(sent).unwrap_or(0));
+        self.delivery.note_sent(connection, &mut self.broker, now);
+
+        let is_drained = progress == Progress::Drained;
+        if is_drained {
+            self.shared.recycle(&mut connection.session);
+        }
+        if is_drained && connection.session.is_closing() && connection.stage == Stage::Serving {
+            connection.shut_down(now.mono);
+            if connection.stage == Stage::Lingering {
+                self.delivery.linger.push(connection.session.id(), now.mono);
+            }
+        } else {
+            self.wakeups.resume_stream(connection);
+        }
+        if progress == Progress::Cold {
+            self.await_page_cache(slot);
+        } else if sent > 0 {
+            self.extend_stop();
+        }
+        self.table.reschedule(slot);
+    }
+
+    fn await_page_cache(&mut self, slot: usize) {
+        // The first connection sets the time, so that later ones cannot postpone its retry.
+        if self.table.queues.cold.is_empty() {
+            self.cold_retry = self.now.mono + COLD_RETRY_INTERVAL;
+        }
+        self.table.queues.cold.push(slot);
+    }
+
+    /// Returns the connections that wait for the page cache to the output queue, if their retry is
+    /// due.
+    pub(super) fn retry_cold(&mut self) {
+        if self.now.mono < self.cold_retry {
+            return;
+        }
+        while let Some(slot) = self.table.queues.cold.pop()
+            && let Some(connection) = self.table.get_mut(slot)
+        {
+            connection.retry_cold();
+            self.table.reschedule(slot);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The orderly stop: no new request is executed, but queued responses are still sent for a while.
+
+use std::time::Duration;
+
+use crate::api::Now;
+use crate::fs::Fs;
+use crate::net::connection::Stage;
+use crate::net::transport::Transport;
+
+use super::Server;
+
+/// A stop ends when no peer has accepted any output for this long.
+const IDLE_MAX: Duration = Duration::from_secs(2);
+
+/// It takes no longer than this in all: a container is killed ten seconds after it is told to stop.
+const TOTAL_MAX: Duration = Duration::from_secs(5);
+
+/// A stop in progress. Its times are by the monotonic clock.
+#[derive(Debug)]
+pub(super) struct Stop {
+    began_at: Duration,
+    /// When a peer last accepted output.
+    progressed_at: Duration,
+}
+
+impl Stop {
+    pub(super) fn deadline(&self) -> Duration {
+        (self.began_at + TOTAL_MAX).min(self.progressed_at + IDLE_MAX)
+    }
+}
+
+impl<F: Fs, T: Transport> Server<F, T> {
+    /// Ends the input of every connection. The caller must accept no more, and run turns until
+    /// [`Server::is_over`].
+    pub(crate) fn begin_stop(&mut self, now: Now) {
+        if self.stop.is_some() {
+            return;
+        }
+        log::info!("stopping: connections={}", self.table.served());
+        self.stop = Some(Stop {
+            began_at: now.mono,
+            progressed_at: now.mono,
+        });
+        self.table.update_all(|connection, _| {
+            if connection.stage == Stage::Serving {
+                connection.session.finish();
+            }
+        });
+    }
+
+    /// Gives a stop more time, because a peer has just accepted output.
+    pub(super) fn extend_stop(&mut self) {
+        if let Some(stop) = &mut self.stop {
+            stop.progressed_at = self.now.mono;
+        }
+    }
+
+    /// Whether a stop has closed all connections, or has run out of time.
+    pub(crate) fn is_over(&self) -> bool {
+        let stop = self.stop.as_ref();
+        stop.is_some_and(|stop| self.table.is_empty() || self.now.mono >= stop.deadline())
+    }
+
+    /// Closes the broker in order.
+    pub(crate) fn shut_down(mut self) -> Result<(), String> {
+        self.broker.log_missing(Duration::MAX);
+        self.broker.close(&*self.clock)
+    }
+}

@@ -1,0 +1,72 @@
+//! How long poll may sleep.
+//!
+//! A deadline has no callback. It only ends the sleep, and a step of the turn then finds what is
+//! due. Each is read from the state that it belongs to, so there is no timer to set or cancel.
+
+use std::time::Duration;
+
+use crate::clock::earliest;
+use crate::fs::Fs;
+use crate::net::transport::Transport;
+
+use super::Server;
+use super::stop::Stop;
+
+impl<F: Fs, T: Transport> Server<F, T> {
+    /// How long poll may wait; `None` for no limit.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        if self.table.has_work() || self.wakeups.is_unfinished() || self.broker.wants_check_ahead()
+        {
+            return Some(Duration::ZERO);
+        }
+        // This is at most a millisecond, the resolution of poll, so no deadline needs less.
+        if let Some(timeout) = self.bulk_timeout() {
+            return Some(timeout);
+        }
+        Some(self.next_deadline()?.saturating_sub(self.turn_end))
+    }
+
+    /// The earliest reason to run a turn without an event. Each names the phase that handles it.
+    fn next_deadline(&self) -> Option<Duration> {
+        // Input: the TLS certificate must be checked or renewed.
+        let cert = self.tls.certificate_deadline();
+        // Input: a TLS handshake times out.
+        let handshake = self.tls.handshake_deadline();
+        // Input: a connection above the limit has not revealed its protocol in time.
+        let refusal = self.refused.next_deadline();
+        // Input and close: `ack=auto` consumers, or a stop, wait for bytes to be delivered.
+        let interval = self
+            .delivery
+            .poll_interval(&self.table, self.stop.is_some());
+        let delivery = interval.map(|interval| self.turn_end + interval);
+        // Flush: the policy has changed, a password check may be over, or a client's pause ends.
+        let security = self.broker.security_deadline();
+        // Flush: a peer has not logged in in time.
+        let login = self.unauthenticated.next_deadline();
+        // Flush and complete: a long poll or a group member times out, or background work is due.
+        let broker = self.broker_deadline;
+        // Complete: a warning about refused requests was delayed until now.
+        let warning = self.broker.refusals_deadline();
+        // Output: file ranges may have reached the page cache.
+        let cold = (!self.table.queues.cold.is_empty()).then_some(self.cold_retry);
+        // Close: peers with partial requests or contended memory are checked for progress.
+        let stall = self.stall_check;
+        // Close: unread responses may have kept a deleted file open for too long.
+        let deleted = self.deleted.next_check;
+        // Close: a lingering connection is checked.
+        let linger = self.delivery.linger.next_deadline();
+        // Close: a peer with bytes in flight is checked for silence.
+        let silence = self.delivery.silence.next_deadline();
+        // After the turn: a stop gives up on the remaining connections.
+        let stop = self.stop.as_ref().map(Stop::deadline);
+        earliest(&[
+            cert, handshake, refusal, delivery, security, login, broker, warning, cold, stall,
+            deleted, linger, silence, stop,
+        ])
+    }
+
+    /// Whether the broker has background work for this turn.
+    pub(super) fn is_tick_due(&self) -> bool {
+        self.broker_deadline.is_some_and(|at| at <= self.now.mono)
+    }
+}
