@@ -1,4 +1,7 @@
 //! The copies in a store, and whether they form one history.
+//!
+//! A listing can be empty or short without an error. So where the name of a missing object is
+//! known, a GET confirms that it is missing.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -102,6 +105,50 @@ pub(super) fn names(store: &dyn ObjectStore) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
+/// The error for an object that exists, although a listing has left it out.
+pub(super) fn unlisted(key: &str) -> io::Error {
+    io::Error::other(format!(
+        "the store does not list the object {key}, although it has stored it; check the state of the store, and its mount"
+    ))
+}
+
+/// Fails if an object that a listing has left out exists.
+pub(super) fn confirm_missing(store: &dyn ObjectStore, key: &str) -> io::Result<()> {
+    if store.has(key)? {
+        return Err(unlisted(key));
+    }
+    Ok(())
+}
+
+/// As [`names`], but fails if the copy `known` exists and is not among them.
+pub(super) fn names_with(store: &dyn ObjectStore, known: Option<&str>) -> io::Result<Vec<String>> {
+    let names = names(store)?;
+    if let Some(known) = known.filter(|known| !names.iter().any(|name| name == known)) {
+        confirm_missing(store, &point::key(known, 0))?;
+    }
+    Ok(names)
+}
+
+/// Another copy among `names` that was begun after the copy of `own`, or at the same time.
+/// `number` is that of the latter, which has no name before its point 0.
+pub(super) fn find_rival(
+    store: &dyn ObjectStore,
+    names: &[String],
+    number: u64,
+    own: &Header,
+) -> io::Result<Option<String>> {
+    for name in names {
+        if number_in(name) >= Some(number)
+            && *name != own.copy
+            && let Some(copy) = DatedCopy::read(store, name)?
+            && !(copy.number == number && copy.is_late_attempt_before(own))
+        {
+            return Ok(Some(copy.name));
+        }
+    }
+    Ok(None)
+}
+
 /// The header of point 0; `None` if that is missing or damaged.
 pub(super) fn first_header(store: &dyn ObjectStore, copy: &str) -> io::Result<Option<Header>> {
     let found = if_usable(Point::read_header(store, &point::key(copy, 0)))?;
@@ -131,14 +178,16 @@ impl DatedCopy {
         }
         let has_unpadded_name = objects.iter().any(|object| object.name == "1");
         let points = Points::of(objects);
-        let Some(last) = points.numbers.last().map(|&last| last.max(start)) else {
+        let listed_last = points.numbers.last().map(|&last| last.max(start));
+        if listed_last.is_none() && !store.has(&point::key(name, 0))? {
             return Ok(None);
-        };
+        }
         let first = first_header(store, name)?;
-        Ok(Some(Self {
+        let is_unreadable = |&number: &u64| !(is_start_readable && points.has_all(number..=number));
+        let mut copy = Self {
             name: name.to_owned(),
             number: number_in(name).unwrap_or(0),
-            last,
+            last: listed_last.unwrap_or(start),
             checkpoints: checkpoints
                 .into_iter()
                 .map(|(checkpoint, _)| checkpoint)
@@ -146,16 +195,22 @@ impl DatedCopy {
             is_format_1: first
                 .as_ref()
                 .map_or(has_unpadded_name, |first| first.is_format_1),
-            first_unreadable: (start..=last)
-                .find(|&number| !(is_start_readable && points.has_all(number..=number))),
+            first_unreadable: listed_last.and_then(|last| (start..=last).find(is_unreadable)),
             first,
-        }))
+        };
+        while store.has(&copy.key(copy.last + 1))? {
+            copy.last += 1;
+        }
+        Ok(Some(copy))
     }
 
     pub(super) fn list(&self, store: &dyn ObjectStore) -> io::Result<Points> {
-        Ok(Points::of(
-            store.list(&format!("{COPIES}/{}", self.name))?.objects,
-        ))
+        let points = Points::of(store.list(&format!("{COPIES}/{}", self.name))?.objects);
+        let next = points.numbers.last().map_or(0, |last| last + 1);
+        if next <= self.last {
+            confirm_missing(store, &self.key(next))?;
+        }
+        Ok(points)
     }
 
     pub(super) fn last(&self) -> u64 {
@@ -212,6 +267,27 @@ impl DatedCopy {
             .is_some_and(|first| identity.wrote(first))
     }
 
+    /// Whether its writer found the store empty.
+    fn is_root(&self) -> bool {
+        self.first
+            .as_ref()
+            .is_some_and(|first| first.previous.is_none())
+    }
+
+    /// Whether it is a root with only point 0. That is what a writer leaves behind when it finds
+    /// that the store was not empty after all.
+    fn is_bare_root(&self) -> bool {
+        self.is_root() && self.last == 0
+    }
+
+    /// Whether it is only a point 0 that the directory of `point` sent before that point.
+    fn is_late_attempt_before(&self, point: &Header) -> bool {
+        let is_earlier = |first: &Header| {
+            first.directory_id == point.directory_id && first.sequence < point.sequence
+        };
+        self.last == 0 && self.first.as_ref().is_some_and(is_earlier)
+    }
+
     pub(super) fn had_begun_at(&self, time_ms: i64) -> bool {
         match &self.first {
             Some(first) => first.time_ms <= time_ms,
@@ -223,7 +299,7 @@ impl DatedCopy {
 pub(super) fn describe_fork(branches: &[String]) -> Option<String> {
     (branches.len() > 1).then(|| {
         format!(
-            "the history has forked, because a second broker or an old snapshot wrote to it, or the original broker ran on after the restore; its branches end in the copies {}",
+            "the history has forked, because a second broker or an old snapshot wrote to it, the original broker ran on after the restore, or a copy was begun while the store seemed empty; its branches end in the copies {}",
             branches.join(" and ")
         )
     })
@@ -255,6 +331,8 @@ pub(crate) struct Catalog {
     pub(super) copies: Vec<DatedCopy>,
     /// The copies whose writer ran on after the point that another directory continued.
     buried: Vec<String>,
+    /// The copies that were begun in a seemingly empty store, and so sort before older ones.
+    hidden: Vec<String>,
     /// See [`ObjectStore::list_command`].
     pub(super) list_command: String,
 }
@@ -265,21 +343,80 @@ impl Catalog {
             DatedCopy::read(store, name)
         })?;
         let mut copies: Vec<_> = copies.into_iter().flatten().collect();
-        copies.order_by_key(|copy| (copy.number, copy.first.as_ref().map(|first| first.sequence)));
+        copies.order_by_key(|copy| {
+            let sequence = copy.first.as_ref().map(|first| first.sequence);
+            (copy.number, !copy.is_bare_root(), sequence)
+        });
         let mut catalog = Self {
             copies,
             buried: Vec::new(),
+            hidden: Vec::new(),
             list_command: store.list_command(),
         };
+        for first in catalog.first_headers() {
+            let previous = first.previous.iter().map(|link| &link.copy);
+            for name in previous.chain(&first.other_branches) {
+                catalog.confirm(store, name)?;
+            }
+        }
         catalog.buried = catalog.find_buried(store)?;
+        let hidden = catalog.copies.iter().filter(|copy| catalog.is_hidden(copy));
+        catalog.hidden = hidden.map(|copy| copy.name.clone()).collect();
         Ok(catalog)
+    }
+
+    /// Fails if the store has this copy, but the catalog lacks it.
+    pub(super) fn confirm(&self, store: &dyn ObjectStore, name: &str) -> io::Result<()> {
+        if number_in(name).is_none() || self.find(name).is_some() {
+            return Ok(());
+        }
+        confirm_missing(store, &point::key(name, 0))
+    }
+
+    fn first_headers(&self) -> impl Iterator<Item = &Header> {
+        self.copies.iter().filter_map(|copy| copy.first.as_ref())
+    }
+
+    /// Whether a later copy names this one as the end of another branch.
+    fn is_known_branch(&self, name: &str) -> bool {
+        let mut branches = self.first_headers().flat_map(|first| &first.other_branches);
+        branches.any(|branch| branch == name)
+    }
+
+    /// Whether a copy may have been written beside the real history, while the store seemed empty.
+    fn is_stray(&self, copy: &DatedCopy) -> bool {
+        copy.is_bare_root() || self.hidden.contains(&copy.name)
+    }
+
+    /// Whether a root that no copy continues is newer than the copies with higher numbers, or was
+    /// when one of them began. Sequences count within a directory, and times between directories.
+    fn is_hidden(&self, root: &DatedCopy) -> bool {
+        let Some(first) = root.first.as_ref().filter(|_| root.is_root()) else {
+            return false;
+        };
+        let mut links = self
+            .first_headers()
+            .filter_map(|other| other.previous.as_ref());
+        if links.any(|link| link.copy == root.name) {
+            return false;
+        }
+        if self.is_known_branch(&root.name) {
+            return true;
+        }
+        let higher = self.copies.iter().filter(|copy| copy.number > root.number);
+        let mut higher = higher.filter_map(|copy| copy.first.as_ref());
+        let is_same_directory = |other: &&Header| other.directory_id == first.directory_id;
+        match higher.clone().rfind(is_same_directory) {
+            Some(newest) => newest.sequence < first.sequence,
+            None => higher.any(|other| other.time_ms < first.time_ms),
+        }
     }
 
     /// A directory has the changes of its own late point, but a restored one lacks them. A history
     /// that 0.6.0 continued stays as that version judged it.
     fn find_buried(&self, store: &dyn ObjectStore) -> io::Result<Vec<String>> {
         let mut buried = Vec::new();
-        for first in self.copies.iter().filter_map(|copy| copy.first.as_ref()) {
+        for first in self.first_headers() {
             if let Some(link) = first.previous.as_ref().filter(|_| !first.is_format_1)
                 && let Some(copy) = self.find(&link.copy).filter(|copy| copy.last > link.number)
                 && let Some((late, _)) = if_usable(copy.point(store, copy.last))?
@@ -329,6 +466,9 @@ impl Catalog {
     }
 
     fn supersedes(&self, copy: &DatedCopy, other: &DatedCopy) -> bool {
+        if self.hidden.contains(&other.name) {
+            return false;
+        }
         let Some(first) = &copy.first else {
             return other.number < copy.number;
         };
@@ -337,10 +477,10 @@ impl Catalog {
         }
         if other.number == copy.number {
             // A killed writer's point 0 arrived late.
-            let is_earlier = |late: &Header| {
-                late.directory_id == first.directory_id && late.sequence < first.sequence
-            };
-            return other.last() == 0 && other.first.as_ref().is_some_and(is_earlier);
+            return other.is_late_attempt_before(first);
+        }
+        if other.number < copy.number && other.is_root() && other.is_late_attempt_before(first) {
+            return true;
         }
         match &first.previous {
             Some(link) if link.copy == other.name => {
@@ -377,15 +517,16 @@ impl Catalog {
 
     /// The copy that a directory continues; `None` if it has no claim to any.
     pub(super) fn newest_of(&self, identity: &Identity) -> Option<&DatedCopy> {
-        let newest = |is_wanted: fn(&Identity, &Header) -> bool| {
+        let newest = |is_wanted: &dyn Fn(&DatedCopy, &Header) -> bool| {
             let mut copies = self.copies.iter();
             copies.rfind(|copy| {
                 copy.first
                     .as_ref()
-                    .is_some_and(|first| is_wanted(identity, first))
+                    .is_some_and(|first| is_wanted(copy, first))
             })
         };
-        let related = newest(Identity::wrote).or_else(|| newest(Identity::may_continue));
+        let related = newest(&|copy, first| identity.wrote(first) && !self.is_stray(copy))
+            .or_else(|| newest(&|_, first| identity.may_continue(first)));
         let is_all_unreadable = self.copies.iter().all(|copy| copy.first.is_none());
         let restored = identity.restored.as_ref();
         let is_restored_from_here = restored.is_some_and(|(name, _)| self.find(name).is_some());
@@ -404,19 +545,28 @@ impl Catalog {
         identity: &Identity,
         own: Option<&str>,
     ) -> io::Result<Succession> {
+        let restored = identity.restored.as_ref().map(|(name, _)| name.as_str());
+        for name in own.into_iter().chain(restored) {
+            self.confirm(store, name)?;
+        }
         let Some(newest) = self.copies.last() else {
             return Ok(Succession {
                 number: 1,
                 ..Succession::default()
             });
         };
+        // Points without their point 0 remain if a share is mounted over a running backup.
+        let is_in_history = |copy: &&DatedCopy| {
+            copy.name == newest.name || copy.first.is_some() && !self.is_stray(copy)
+        };
         let copy = own
-            .and_then(|name| self.find(name))
+            .and_then(|name| self.find(name).filter(is_in_history))
             .or_else(|| self.newest_of(identity))
             .ok_or_else(|| io::Error::other(FOREIGN))?;
         let (last, link) = copy.last_header(store)?.unzip();
         let latest = last.as_ref().or(copy.first.as_ref());
         let mut other_branches = self.branches();
+        other_branches.retain(|name| !self.is_abandoned_by(identity, name));
         if !latest.is_some_and(|point| identity.is_older_than(point)) {
             other_branches.retain(|name| *name != copy.name);
         }
@@ -430,6 +580,14 @@ impl Catalog {
             previous: Some(previous),
             other_branches,
         })
+    }
+
+    /// Whether a copy is a bare root whose changes this directory has, and no part of a known fork.
+    fn is_abandoned_by(&self, identity: &Identity, name: &str) -> bool {
+        let root = self.find(name).filter(|copy| copy.is_bare_root());
+        root.and_then(|root| root.first.as_ref())
+            .is_some_and(|first| identity.wrote(first) && !identity.is_older_than(first))
+            && !self.is_known_branch(name)
     }
 
     pub(crate) fn summaries(&self, store: &dyn ObjectStore) -> io::Result<Vec<Summary>> {

@@ -67,7 +67,8 @@ impl Fence {
     }
 
     /// After a gap, fails if the directory was replaced or the store cannot be read.
-    pub(super) fn check(&mut self) -> io::Result<()> {
+    /// `own` is the copy that this process wrote last.
+    pub(super) fn check(&mut self, own: Option<&str>) -> io::Result<()> {
         self.renew_deadline(ROUND_MAX_MS);
         if !self.is_in_doubt {
             return Ok(());
@@ -78,7 +79,7 @@ impl Fence {
         {
             return self.check_note();
         }
-        let names = catalog::names(&*self.store)?;
+        let names = catalog::names_with(&*self.store, own)?;
         if self.checked_copies.as_ref() != Some(&names) {
             self.check_copies(&names)?;
             self.checked_copies = Some(names);

@@ -134,7 +134,7 @@ impl Job<'_> {
             Arc::clone(&self.store),
             interval_ms,
         )?;
-        fence.check()?;
+        fence.check(None)?;
         let mut writer = Writer::open(self.root, Arc::clone(&self.store), self.console, now_ms())?;
         writer.keep = self.keep;
         writer.fence = Some(fence);

@@ -133,7 +133,7 @@ fn check_owner(
         let checked = within(CHECK_TIMEOUT, move || {
             // A directory without an id of its own has written no copy.
             if !identity.id.is_empty() && !identity.is_marked {
-                in_thread.check()?;
+                in_thread.check(None)?;
             }
             is_foreign(&*store, &identity)
         });

@@ -65,11 +65,12 @@ struct Listed<'a> {
 impl Inspection {
     pub(super) fn run(self) -> io::Result<Findings> {
         let catalog = Catalog::read(&*self.store)?;
+        catalog.confirm(&*self.store, &self.copy)?;
         let current = match catalog.find(&self.copy) {
             Some(copy) if copy.list(&*self.store)?.has_all(0..=self.last) => Some(copy),
             _ => None,
         };
-        let lost = self.find_lost(self.has_points(current))?;
+        let lost = self.find_lost(self.has_points(current)?)?;
         let fork = catalog.fork();
         let is_newest = catalog.names().next_back() == Some(self.copy.as_str());
         let keep = self
@@ -91,7 +92,7 @@ impl Inspection {
         limit: Duration,
     ) -> io::Result<Option<HashSet<Sha256>>> {
         self.needed.ledger = None;
-        if !self.has_points(DatedCopy::read(&*self.store, &self.copy)?.as_ref()) {
+        if !self.has_points(DatedCopy::read(&*self.store, &self.copy)?.as_ref())? {
             return self.find_lost(false);
         }
         within(limit, move || self.find_lost(true)).unwrap_or(Ok(None))
@@ -103,20 +104,30 @@ impl Inspection {
             .needed
             .clone()
             .find_missing(&*self.store, &mut |hash| present.contains(hash))?;
+        if present.is_empty()
+            && let Some(key) = missing.iter().next().map(|hash| hash.block_key())
+            && matches!(self.store.get(&key), Ok(Some(block)) if !block.is_empty())
+        {
+            return Err(catalog::unlisted(&key));
+        }
         Ok((!has_points || !missing.is_empty()).then_some(missing))
     }
 
-    fn has_points(&self, copy: Option<&DatedCopy>) -> bool {
-        copy.is_some_and(|copy| {
-            copy.first.is_some()
-                && copy.last() >= self.last
-                && copy
-                    .first_unreadable
-                    .is_none_or(|number| number > self.last)
-                && self
-                    .checkpoint
-                    .is_none_or(|stored| copy.checkpoints.contains(&stored))
-        })
+    fn has_points(&self, copy: Option<&DatedCopy>) -> io::Result<bool> {
+        let Some(copy) = copy else {
+            return Ok(false);
+        };
+        if let Some(stored) = self.checkpoint
+            && !copy.checkpoints.contains(&stored)
+        {
+            catalog::confirm_missing(&*self.store, &stored.key(&copy.name))?;
+            return Ok(false);
+        }
+        Ok(copy.first.is_some()
+            && copy.last() >= self.last
+            && copy
+                .first_unreadable
+                .is_none_or(|number| number > self.last))
     }
 
     fn prune(&self, keep: Keep, catalog: &Catalog) -> io::Result<Vec<Sha256>> {
@@ -266,7 +277,10 @@ impl Inspection {
                 copy.name
             )));
         }
-        Needed::by_copy(&*self.store, copy)
+        // No GET can confirm the listing of the checkpoints, because nothing names them.
+        let again = DatedCopy::read(&*self.store, &copy.name)?;
+        let fuller = again.filter(|again| again.checkpoints.len() > copy.checkpoints.len());
+        Needed::by_copy(&*self.store, fuller.as_ref().unwrap_or(copy))
     }
 }
 

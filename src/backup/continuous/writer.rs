@@ -39,7 +39,7 @@ struct OpenCopy {
     /// The next point's header, as far as it is known before the cut.
     next: Header,
     checkpoints: Checkpoints,
-    /// Set while the tracker has changes that no point has. Only a point 0 can then follow.
+    /// Set while the tracker has changes that no usable point has. Only a point 0 can then follow.
     is_behind_tracker: bool,
     has_lost_objects: bool,
     is_pruned: bool,
@@ -74,6 +74,8 @@ fn new_tracker(
     catalog: &Catalog,
     identity: &Identity,
 ) -> io::Result<Tracker> {
+    // The earlier uploads may have gone to another file system.
+    uploader.set_present(HashSet::new());
     let newest = catalog.newest_of(identity);
     let has_written = newest.is_some_and(|copy| {
         copy.first
@@ -300,56 +302,90 @@ impl Writer {
         self.tracker.forget(blocks);
     }
 
+    /// The latest confirmed point, if it is part of the current copy.
+    fn stored_in_copy(&self) -> Option<&Header> {
+        let stored = self.stored.as_ref();
+        stored.filter(|point| point.copy == self.copy.next.copy)
+    }
+
     /// Begins a new copy if the current one cannot be continued.
     fn renew_copy(&mut self, identity: &Identity, now_ms: i64) -> io::Result<()> {
         let copy = &self.copy;
-        let is_same_directory = identity.id == copy.next.directory_id;
-        if is_same_directory
+        let is_exchanged =
+            identity.id != copy.next.directory_id || identity.is_older_than(&copy.next);
+        if !is_exchanged
             && copy.day == day(now_ms)
             && !copy.has_lost_objects
             && !copy.is_behind_tracker
-            && !identity.is_older_than(&copy.next)
+            && (copy.next.number > 0 || self.is_succession_current()?)
         {
             return Ok(());
         }
-        let own = self
-            .stored
-            .as_ref()
-            .filter(|point| point.directory_id == identity.id);
-        let is_exchanged = !is_same_directory || identity.is_older_than(&copy.next);
         if !is_exchanged && copy.next.number > 0 {
             let next = point::key(&copy.next.copy, copy.next.number);
-            self.has_diverged |= self.store.has_other(&next, &[])?;
+            self.has_diverged |= self.store.has(&next)?;
         }
         // At midnight, one listing replaces the whole catalog.
-        let is_plain =
-            !is_exchanged && !self.has_diverged && !copy.has_lost_objects && self.fork.is_none();
-        let succession = if is_plain
-            && catalog::names(&*self.store)?.last() == Some(&copy.next.copy)
-        {
-            Succession {
-                number: copy.number + 1,
-                previous: copy.next.previous.clone(),
-                other_branches: Vec::new(),
-            }
-        } else {
-            let catalog = Catalog::read(&*self.store)?;
-            let mut succession =
-                catalog.succession(&*self.store, identity, own.map(|point| point.copy.as_str()))?;
-            if self.has_diverged {
-                succession.other_branches = catalog.branches();
-            }
-            if is_exchanged || catalog.is_empty() && self.stored.is_some() {
-                self.tracker = new_tracker(&self.root, &self.uploader, &catalog, identity)?;
-            }
-            succession
-        };
+        let is_plain = !is_exchanged
+            && !self.has_diverged
+            && !copy.has_lost_objects
+            && self.fork.is_none()
+            && self.stored_in_copy().is_some();
+        let succession =
+            if is_plain && catalog::names(&*self.store)?.last() == Some(&copy.next.copy) {
+                Succession {
+                    number: copy.number + 1,
+                    previous: copy.next.previous.clone(),
+                    other_branches: Vec::new(),
+                }
+            } else {
+                self.read_succession(identity, is_exchanged)?
+            };
         self.copy = OpenCopy::begin(succession, identity, now_ms);
         self.has_lost_history |= self.stored.is_some() && self.is_first();
         if !self.tracker.has_uploads() {
             self.uploader.begin_copy();
         }
         Ok(())
+    }
+
+    /// Whether a new listing agrees with the place that was chosen for point 0.
+    fn is_succession_current(&self) -> io::Result<bool> {
+        let previous = self.copy.next.previous.as_ref();
+        let names = catalog::names(&*self.store)?;
+        Ok(previous.is_none_or(|link| names.contains(&link.copy))
+            && self.rival_in(&names)?.is_none())
+    }
+
+    /// Finds the place of the next copy in the whole catalog. If that shows another store than
+    /// the tracker assumed, it also replaces the tracker.
+    fn read_succession(
+        &mut self,
+        identity: &Identity,
+        is_exchanged: bool,
+    ) -> io::Result<Succession> {
+        let (store, next) = (&*self.store, &self.copy.next);
+        let catalog = Catalog::read(store)?;
+        if let Some(link) = &next.previous {
+            catalog.confirm(store, &link.copy)?;
+        }
+        let own = Some(next)
+            .filter(|next| next.number > 0)
+            .or(self.stored.as_ref())
+            .filter(|point| point.directory_id == identity.id);
+        let mut succession =
+            catalog.succession(store, identity, own.map(|point| point.copy.as_str()))?;
+        if self.has_diverged {
+            succession.other_branches = catalog.branches();
+        }
+        let seemed_empty = self.copy.number == 1 && self.stored_in_copy().is_none();
+        if is_exchanged || seemed_empty != catalog.is_empty() {
+            self.tracker = new_tracker(&self.root, &self.uploader, &catalog, identity)?;
+        }
+        if seemed_empty && !catalog.is_empty() {
+            self.has_lost_history = false;
+        }
+        Ok(succession)
     }
 
     /// Makes these changes the next point of the copy.
@@ -406,19 +442,26 @@ impl Writer {
 
     fn send_pending(&mut self) -> io::Result<()> {
         if let Some(fence) = &mut self.fence {
-            fence.check()?;
+            fence.check(self.stored.as_ref().map(|point| point.copy.as_str()))?;
         }
         let Some((header, object)) = &self.pending else {
             return Ok(());
         };
         let key = point::key(&header.copy, header.number);
-        if header.number > 0 && self.store.has_other(&key, object)? {
-            self.pending = None;
+        let is_stored = if header.number == 0 {
+            self.put_first_point(header, object)?
+        } else if self.store.has_other(&key, object)? {
             self.has_diverged = true;
+            false
+        } else {
+            self.store.put(&key, object)?;
+            true
+        };
+        if !is_stored {
+            self.pending = None;
             self.copy.is_behind_tracker = true;
             return Ok(());
         }
-        self.store.put(&key, object)?;
         if header.number == 0 {
             self.has_diverged = false;
             activity::set_first_copy(false);
@@ -432,29 +475,33 @@ impl Writer {
         Ok(())
     }
 
+    /// Returns whether the new copy is the newest. Otherwise a restore would not pick it.
+    fn put_first_point(&self, header: &Header, object: &[u8]) -> io::Result<bool> {
+        // A share may have been mounted since the store seemed empty.
+        if header.previous.is_none() && self.find_rival()?.is_some() {
+            return Ok(false);
+        }
+        let key = point::key(&header.copy, 0);
+        self.store.put(&key, object)?;
+        let names = catalog::names(&*self.store)?;
+        if !names.contains(&header.copy) {
+            return Err(catalog::unlisted(&key));
+        }
+        Ok(self.rival_in(&names)?.is_none())
+    }
+
     /// A copy that another writer has begun after the current one, or at the same time.
     pub(super) fn find_rival(&self) -> io::Result<Option<String>> {
-        let own = &self.copy.next;
-        for name in catalog::names(&*self.store)? {
-            let order = catalog::number_in(&name).cmp(&Some(self.copy.number));
-            // A copy of this directory with the same number is a killed writer's late request.
-            if order.is_ge()
-                && name != own.copy
-                && let Some(first) = catalog::first_header(&*self.store, &name)?
-                && (order.is_gt() || first.directory_id != own.directory_id)
-            {
-                return Ok(Some(name));
-            }
-        }
-        Ok(None)
+        self.rival_in(&catalog::names(&*self.store)?)
+    }
+
+    fn rival_in(&self, names: &[String]) -> io::Result<Option<String>> {
+        catalog::find_rival(&*self.store, names, self.copy.number, &self.copy.next)
     }
 
     /// `None` until the current copy has a point. Each copy prunes once.
     pub(super) fn inspection(&self, keep: Option<Keep>) -> Option<Inspection> {
-        let stored = self
-            .stored
-            .as_ref()
-            .filter(|point| point.copy == self.copy.next.copy)?;
+        let stored = self.stored_in_copy()?;
         let mut needed = self.copy.checkpoints.needed.clone();
         self.tracker
             .manifest

@@ -48,6 +48,11 @@ pub(crate) trait ObjectStore: Send + Sync {
         Ok(objects)
     }
 
+    /// Whether a GET finds the object. An empty one counts as lost.
+    fn has(&self, key: &str) -> io::Result<bool> {
+        self.has_other(key, &[])
+    }
+
     /// Whether `key` names an object with other content. An empty or truncated one counts as lost.
     fn has_other(&self, key: &str, content: &[u8]) -> io::Result<bool> {
         match self.get(key) {

@@ -107,6 +107,21 @@ fn after_a_start_an_outage_or_a_pause_a_replaced_writer_stores_nothing() {
 }
 
 #[test]
+fn an_empty_listing_does_not_let_a_replaced_writer_continue() {
+    let (old, mut writer) = original();
+    old.store.fail("", Fate::Refused);
+    assert_fails(writer.round(NOW), "down");
+    old.store.recover();
+    let (new, _) = take_over(&old);
+    old.ask("PUT orders unsent");
+    old.store.fail("LIST", Fate::Empty);
+    assert_fails(writer.round(NOW), "does not list");
+    old.store.recover();
+    assert_fails(writer.round(NOW), REPLACED);
+    new.assert_restorable();
+}
+
+#[test]
 fn an_original_that_keeps_storing_points_forks_the_history_and_can_restart() {
     let (site, mut writer) = original();
     let (rehearsal, _) = take_over(&site);

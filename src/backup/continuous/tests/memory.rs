@@ -11,10 +11,14 @@ use crate::backup::objects::store::{Object, ObjectStore};
 pub(super) enum Fate {
     Done,
     Refused,
+    /// The key lacks the permission.
+    Denied,
     /// The request has its effect, but the response is lost.
     Unconfirmed,
     /// A PUT fails, and has its effect at [`Memory::deliver`].
     Delayed,
+    /// A listing or GET finds nothing, and other requests fail, as below an empty mount point.
+    Empty,
 }
 
 type Hook = Box<dyn FnMut(&str) -> Fate + Send>;
@@ -58,6 +62,7 @@ impl State {
 fn respond(fate: Fate) -> io::Result<()> {
     match fate {
         Fate::Done => Ok(()),
+        Fate::Denied => Err(io::ErrorKind::PermissionDenied.into()),
         _ => Err(io::Error::other("the store is down")),
     }
 }
@@ -134,14 +139,17 @@ impl ObjectStore for Memory {
         match fate {
             Fate::Done | Fate::Unconfirmed => state.insert(key, content),
             Fate::Delayed => state.delayed.push((key.to_owned(), content.to_vec())),
-            Fate::Refused => {}
+            Fate::Refused | Fate::Denied | Fate::Empty => {}
         }
         respond(fate).map_err(|error| io::Error::other(format!("{key}: {error}")))
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
         let mut state = self.state();
-        respond(state.request(format!("GET {key}")))?;
+        match state.request(format!("GET {key}")) {
+            Fate::Empty => return Ok(None),
+            fate => respond(fate)?,
+        }
         if state.archived.contains(key) {
             return Err(io::ErrorKind::InvalidData.into());
         }
@@ -154,7 +162,7 @@ impl ObjectStore for Memory {
     fn delete(&self, key: &str) -> io::Result<()> {
         let mut state = self.state();
         let fate = state.request(format!("DELETE {key}"));
-        if fate != Fate::Refused {
+        if !matches!(fate, Fate::Refused | Fate::Denied | Fate::Empty) {
             state.objects.remove(key);
         }
         respond(fate)
@@ -167,7 +175,10 @@ impl ObjectStore for Memory {
         visit: &mut dyn FnMut(Object),
     ) -> io::Result<Vec<String>> {
         let mut state = self.state();
-        respond(state.request(format!("LIST {folder}")))?;
+        match state.request(format!("LIST {folder}")) {
+            Fate::Empty => return Ok(Vec::new()),
+            fate => respond(fate)?,
+        }
         let mut folders = Vec::new();
         for (key, &(ref content, stored_at)) in &state.objects {
             if let Some(name) = key.strip_prefix(&format!("{folder}/")) {

@@ -10,6 +10,7 @@ mod checkpoints;
 mod fence;
 mod files;
 mod history;
+mod listings;
 mod memory;
 mod outdated;
 mod packs;

@@ -5,6 +5,7 @@ use std::io;
 
 use super::memory::Fate;
 use super::site::{DAY_MS, Site, copy_name, last_time};
+use crate::backup::continuous::snapshot::Snapshot;
 use crate::backup::continuous::upkeep::Keep;
 use crate::backup::continuous::writer::Writer;
 use crate::long;
@@ -39,8 +40,10 @@ fn plain_logs(site: &Site) -> Vec<String> {
 
 /// Only the injected failures may occur.
 fn retry<T>(mut attempt: impl FnMut() -> io::Result<T>) -> T {
+    let is_injected =
+        |text: String| text.contains("the store is down") || text.contains("does not list");
     let result = (0..200).find_map(|_| match attempt() {
-        Err(error) if error.to_string().contains("the store is down") => None,
+        Err(error) if is_injected(error.to_string()) => None,
         result => Some(result.unwrap()),
     });
     result.unwrap()
@@ -48,13 +51,34 @@ fn retry<T>(mut attempt: impl FnMut() -> io::Result<T>) -> T {
 
 impl Life {
     fn inject_faults(&mut self) {
+        self.inject_faults_after("", 0);
+    }
+
+    /// The first `count` requests that begin with `prefix` find an empty store.
+    fn inject_faults_after(&mut self, prefix: &'static str, mut count: u8) {
         let mut faults = self.rng.fork();
-        self.site.store.on_request(move |_| match faults.u8(..120) {
-            0 => Fate::Refused,
-            1 => Fate::Unconfirmed,
-            2 => Fate::Delayed,
-            _ => Fate::Done,
+        self.site.store.on_request(move |line| {
+            if count > 0 && line.starts_with(prefix) {
+                count -= 1;
+                return Fate::Empty;
+            }
+            match faults.u8(..120) {
+                0 => Fate::Refused,
+                1 => Fate::Unconfirmed,
+                2 => Fate::Delayed,
+                3..9 if line.starts_with("LIST") => Fate::Empty,
+                9..15 if line.starts_with("PUT copies") => Fate::Unconfirmed,
+                _ => Fate::Done,
+            }
         });
+    }
+
+    /// The share is mounted late, or the store lists nothing for a while.
+    fn open_writer(&mut self) {
+        let (prefix, count) = [("", 40), ("LIST", 8), ("", 1)][self.rng.usize(..3)];
+        let count = self.rng.u8(..count);
+        self.inject_faults_after(prefix, count);
+        self.writer = retry(|| self.site.writer());
     }
 
     fn append(&mut self) {
@@ -86,14 +110,13 @@ impl Life {
                 self.site.stop();
                 self.site.start();
             }
-            4 | 5 => self.writer = retry(|| self.site.writer()),
+            4 | 5 => self.open_writer(),
             6 => {
                 self.site.store.recover();
                 self.site = self.site.restore(None, None).unwrap();
                 self.site.has_cleanup = true;
                 self.site.start();
-                self.writer = self.site.writer().unwrap();
-                self.inject_faults();
+                self.open_writer();
             }
             7 => self.site.store.deliver(),
             _ => self.writer.wait_for_background(),
@@ -118,6 +141,16 @@ impl Life {
             writer.apply(findings);
             while writer.sweep() {}
         }
+    }
+
+    fn assert_restore_picks_last_point(&mut self) {
+        self.site.store.recover();
+        let picked = Snapshot::newest(&*self.site.store, &self.site.catalog()).unwrap();
+        assert_eq!(
+            (picked.header.copy, picked.header.time_ms),
+            (copy_name(&self.writer), last_time(&self.writer))
+        );
+        self.inject_faults();
     }
 
     fn restore_kept_points(&mut self) {
@@ -164,6 +197,7 @@ fn every_kept_point_restores_after_cleanup_restarts_restores_pruning_and_failed_
                 life.append();
             }
             life.store_point();
+            life.assert_restore_picks_last_point();
             life.disturb();
         }
         life.restore_kept_points();

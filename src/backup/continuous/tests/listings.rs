@@ -1,0 +1,175 @@
+//! A store that seems empty, or leaves something out of a listing.
+
+use std::time::Duration;
+
+use super::memory::Fate;
+use super::site::{DAY_MS, NOW, Site, assert_fails, checkpoint, copy_name, last_time, upkeep};
+use crate::backup::continuous::Catalog;
+use crate::backup::continuous::snapshot::Snapshot;
+use crate::backup::continuous::upkeep::Keep;
+
+/// Brokers whose stores have one copy, or the last of several. The third one was restored.
+fn sites_with_copies() -> [Site; 3] {
+    let [young, old, moved] = [1, 4, 4].map(|copies| {
+        let site = Site::new();
+        for _ in 0..copies {
+            site.back_up().round(NOW).unwrap();
+        }
+        if copies > 1 {
+            site.store.remove_all("copies/000001");
+            site.store.remove_all("copies/000002");
+        }
+        site
+    });
+    let mut moved = moved.restore(None, None).unwrap();
+    moved.start();
+    [young, old, moved]
+}
+
+/// Empties the listing with this index, counted from now.
+fn empty_one_listing(site: &Site, index: usize) {
+    let mut listings = 0;
+    site.store.state().requests.clear();
+    site.store.on_request(move |line| {
+        listings += usize::from(line.starts_with("LIST"));
+        if line.starts_with("LIST") && listings == index + 1 {
+            Fate::Empty
+        } else {
+            Fate::Done
+        }
+    });
+}
+
+#[test]
+fn a_share_that_is_mounted_late_gets_the_newest_copy_and_only_the_new_records() {
+    for site in sites_with_copies() {
+        site.put("orders", 200_000);
+        site.back_up();
+        site.store.fail("", Fate::Empty);
+        let mut writer = site.writer().unwrap();
+        assert_fails(writer.round(NOW), "down");
+        site.store.recover();
+        site.store.state().uploaded_bytes = 0;
+        site.ask("PUT orders later");
+        writer.last_round(NOW, Duration::MAX).unwrap();
+        assert!(site.store.state().uploaded_bytes < 20_000);
+        site.assert_restorable();
+    }
+}
+
+#[test]
+fn a_copy_that_the_store_does_not_list_is_not_reported_and_the_next_one_replaces_it() {
+    for is_restarted in [false, true] {
+        for site in sites_with_copies() {
+            site.ask("PUT orders later");
+            site.store.fail("LIST", Fate::Empty);
+            let mut writer = site.writer().unwrap();
+            assert_fails(writer.round(NOW), "does not list");
+            assert_eq!(writer.good_ms(), None);
+            site.store.recover();
+            assert_fails(site.restore(None, None), "has forked");
+            if is_restarted {
+                writer = site.writer().unwrap();
+            }
+            writer.round(NOW).unwrap();
+            assert_eq!(upkeep(&mut writer, Keep::Days(7)), "");
+            site.assert_restorable();
+        }
+    }
+}
+
+#[test]
+fn a_copy_that_turns_out_not_to_be_the_newest_is_followed_by_another() {
+    for site in sites_with_copies() {
+        site.ask("PUT orders later");
+        let mut is_stored = false;
+        site.store.on_request(move |line| {
+            is_stored |= line.starts_with("PUT copies");
+            if line.starts_with("LIST") && !is_stored {
+                Fate::Empty
+            } else {
+                Fate::Done
+            }
+        });
+        assert_eq!(site.back_up().problem(), None);
+        site.assert_restorable();
+    }
+}
+
+#[test]
+fn a_hidden_copy_is_a_fork_and_is_never_pruned() {
+    for site in sites_with_copies() {
+        let kept = std::mem::take(&mut site.store.state().objects);
+        let mut hidden = site.back_up();
+        site.ask("PUT orders later");
+        hidden.round(NOW).unwrap();
+        site.store.state().objects.extend(kept);
+        let name = copy_name(&hidden);
+        assert_fails(site.restore(None, None), &name);
+        for _ in 0..2 {
+            site.store.pass_days(9);
+            assert!(upkeep(&mut site.back_up(), Keep::Days(1)).contains("has forked"));
+        }
+        assert_eq!(site.store.count_requests("DELETE"), 0);
+        assert_eq!(site.restore(Some(&name), None).unwrap().logs(), site.logs());
+    }
+}
+
+#[test]
+fn a_running_backup_continues_its_history_after_the_share_was_away() {
+    let [_, site, _] = sites_with_copies();
+    let mut writer = site.back_up();
+    site.store.fail("", Fate::Empty);
+    assert!(upkeep(&mut writer, Keep::Days(7)).contains("have disappeared"));
+    assert_fails(writer.round(DAY_MS), "down");
+    site.store.recover();
+    site.ask("PUT orders later");
+    writer.round(DAY_MS).unwrap();
+    assert!(!writer.has_lost_history);
+    site.assert_restorable();
+}
+
+#[test]
+fn no_empty_listing_makes_a_restore_pick_an_earlier_point() {
+    let [_, site, _] = sites_with_copies();
+    let mut writer = site.back_up();
+    checkpoint(&mut writer);
+    writer.round(NOW).unwrap();
+    for index in 0..7 {
+        empty_one_listing(&site, index);
+        let catalog = Catalog::read(&*site.store).unwrap();
+        match Snapshot::newest(&*site.store, &catalog) {
+            Ok(picked) => assert_eq!(picked.header.time_ms, last_time(&writer)),
+            Err(error) => assert_eq!(index, 0, "{error}"),
+        }
+    }
+}
+
+#[test]
+fn no_empty_listing_makes_an_inspection_delete_or_miss_anything() {
+    let site = Site::new();
+    for day in 0..3 {
+        let mut writer = site.back_up();
+        for bytes in [300, 301] {
+            site.put("brief", bytes + 10 * day);
+            writer.round(NOW).unwrap();
+        }
+        checkpoint(&mut writer);
+        site.ask("DELETE brief");
+        site.store.pass_days(2);
+    }
+    let mut writer = site.back_up();
+    checkpoint(&mut writer);
+    for index in 0.. {
+        empty_one_listing(&site, index);
+        if let Ok(findings) = writer.inspection(Some(Keep::Days(4))).unwrap().run() {
+            assert_eq!((findings.lost, findings.fork), (None, None), "{index}");
+            let garbage = findings.pruned.and_then(Result::ok).unwrap_or_default();
+            assert_eq!(garbage, [], "{index}");
+        }
+        assert_eq!(site.store.count_requests("DELETE"), 0, "{index}");
+        if site.store.count_requests("LIST") <= index {
+            break;
+        }
+    }
+}
