@@ -22,6 +22,7 @@ mod fence;
 mod followed;
 mod format1;
 mod gaps;
+mod garbage;
 mod held;
 mod identity;
 mod job;

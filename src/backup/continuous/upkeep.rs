@@ -3,25 +3,20 @@
 use std::collections::HashSet;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::blocks::{self, PrefixSet, Sha256, unusable};
-use super::catalog::{self, Catalog, DatedCopy, Points};
+use super::blocks::{self, PrefixSet, Sha256};
+use super::catalog::{self, Catalog, DatedCopy};
+use super::garbage::{DAY_SECONDS, Listed, Unused};
 use super::ledger::Needed;
-use super::parallel::{self, REQUESTS, lock};
+use super::parallel::{self, REQUESTS};
 use super::point::{CHECKPOINTS, Checkpoint};
 use crate::backup::objects::ObjectStore;
-use crate::backup::objects::store::Object;
 use crate::backup::{Console, now_ms, verify};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::scrub::ScrubState;
 use crate::timeout::within;
-
-pub(super) const DAY_SECONDS: i64 = 86_400;
-
-/// The unused blocks that one inspection reports. The next one finds the others.
-pub(super) const GARBAGE_MAX: usize = if cfg!(test) { 200 } else { 1 << 19 };
 
 pub(super) const DAMAGED: &str = "the data directory is damaged; run `mini-broker verify` on it";
 
@@ -54,12 +49,6 @@ pub(super) struct Findings {
     pub(super) fork: Option<String>,
     /// If pruning was tried, the blocks that no copy needs. The writer deletes them, because only it knows whether it has reused one since.
     pub(super) pruned: Option<io::Result<Vec<Sha256>>>,
-}
-
-/// A copy with the listing of all its points.
-struct Listed<'a> {
-    copy: &'a DatedCopy,
-    points: Points,
 }
 
 impl Inspection {
@@ -131,13 +120,7 @@ impl Inspection {
     }
 
     fn prune(&self, keep: Keep, catalog: &Catalog) -> io::Result<Vec<Sha256>> {
-        let mut copies = Vec::new();
-        for copy in &catalog.copies {
-            copies.push(Listed {
-                copy,
-                points: copy.list(&*self.store)?,
-            });
-        }
+        let copies = Listed::all(&*self.store, catalog)?;
         let Some((newest, older)) = copies.split_last() else {
             return Ok(Vec::new());
         };
@@ -156,28 +139,14 @@ impl Inspection {
             self.check_directory(!expired.is_empty(), kept.first().unwrap_or(newest).copy)?;
         }
         self.warn_of_longer_period(keep, kept);
-        // A younger block may belong to an upload whose point is still to come.
-        let day_before = newest.points.stored_at - DAY_SECONDS;
-        let is_old = |object: &Object| object.stored_at < day_before;
-        let unused = Mutex::new(PrefixSet::list(&*self.store, &is_old)?);
-        self.spare(self.needed.clone(), &unused)?;
-        if !expired.is_empty() || !lock(&unused).is_empty() {
-            // Each thread may hold the description of a whole directory.
-            parallel::map(kept, 2, |listed| {
-                self.spare(self.needed_by(listed)?, &unused)
-            })?;
+        let unused = Unused::list(&*self.store, newest)?;
+        unused.spare(self.needed.clone())?;
+        if !expired.is_empty() || !unused.is_empty() {
+            unused.spare_copies(kept)?;
         }
         expired.iter().try_for_each(|listed| self.delete(listed))?;
-        self.delete_stray_checkpoints(catalog, day_before)?;
-        let (unused, mut garbage) = (lock(&unused), Vec::new());
-        if !unused.is_empty() {
-            blocks::walk(&*self.store, &is_old, &mut |hash| {
-                if garbage.len() < GARBAGE_MAX && unused.contains(hash) {
-                    garbage.push(hash);
-                }
-            })?;
-        }
-        Ok(garbage)
+        self.delete_stray_checkpoints(catalog, unused.cutoff)?;
+        unused.hashes()
     }
 
     /// Fails if the metadata is damaged, or if an expired copy may be the last with some records.
@@ -202,19 +171,6 @@ impl Inspection {
             return Err(io::Error::other(DAMAGED));
         }
         Ok(())
-    }
-
-    fn spare(&self, needed: Needed, unused: &Mutex<PrefixSet>) -> io::Result<()> {
-        let unreadable = needed.find_missing(&*self.store, &mut |hash| {
-            lock(unused).remove(hash);
-            true
-        })?;
-        unreadable.iter().next().map_or(Ok(()), |hash| {
-            Err(unusable(
-                &hash.block_key(),
-                "is missing or damaged, and names other blocks; wait until its copy expires",
-            ))
-        })
     }
 
     /// What an interruption leaves is a shorter copy.
@@ -268,19 +224,6 @@ impl Inspection {
                 copy.name
             ));
         }
-    }
-
-    fn needed_by(&self, Listed { copy, points }: &Listed<'_>) -> io::Result<Needed> {
-        if copy.first.is_none() || !points.has_all(0..=copy.last()) {
-            return Err(io::Error::other(format!(
-                "the copy {} is incomplete; wait until it expires",
-                copy.name
-            )));
-        }
-        // No GET can confirm the listing of the checkpoints, because nothing names them.
-        let again = DatedCopy::read(&*self.store, &copy.name)?;
-        let fuller = again.filter(|again| again.checkpoints.len() > copy.checkpoints.len());
-        Needed::by_copy(&*self.store, fuller.as_ref().unwrap_or(copy))
     }
 }
 

@@ -1,0 +1,102 @@
+//! Finds the blocks that no copy needs.
+
+use std::io;
+use std::sync::Mutex;
+
+use super::blocks::{self, PrefixSet, Sha256, unusable};
+use super::catalog::{Catalog, DatedCopy, Points};
+use super::ledger::Needed;
+use super::parallel::{self, lock};
+use crate::backup::objects::ObjectStore;
+
+pub(super) const DAY_SECONDS: i64 = 86_400;
+
+/// The unused blocks that one search reports. The next one finds the others.
+pub(super) const GARBAGE_MAX: usize = if cfg!(test) { 200 } else { 1 << 19 };
+
+/// A copy with the listing of all its points.
+pub(super) struct Listed<'a> {
+    pub(super) copy: &'a DatedCopy,
+    pub(super) points: Points,
+}
+
+impl<'a> Listed<'a> {
+    /// Oldest first.
+    pub(super) fn all(store: &dyn ObjectStore, catalog: &'a Catalog) -> io::Result<Vec<Self>> {
+        let list = |copy: &'a DatedCopy| copy.list(store).map(|points| Self { copy, points });
+        catalog.copies.iter().map(list).collect()
+    }
+
+    pub(super) fn needed(&self, store: &dyn ObjectStore) -> io::Result<Needed> {
+        let copy = self.copy;
+        if copy.first.is_none() || !self.points.has_all(0..=copy.last()) {
+            return Err(io::Error::other(format!(
+                "the copy {} is incomplete; wait until it expires",
+                copy.name
+            )));
+        }
+        // No GET can confirm the listing of the checkpoints, because nothing names them.
+        let again = DatedCopy::read(store, &copy.name)?;
+        let fuller = again.filter(|again| again.checkpoints.len() > copy.checkpoints.len());
+        Needed::by_copy(store, fuller.as_ref().unwrap_or(copy))
+    }
+}
+
+/// The old blocks that have not been spared yet.
+pub(super) struct Unused<'a> {
+    store: &'a dyn ObjectStore,
+    /// A day before the newest copy. A younger block may belong to a point that is still to come.
+    pub(super) cutoff: i64,
+    blocks: Mutex<PrefixSet>,
+}
+
+impl<'a> Unused<'a> {
+    pub(super) fn list(store: &'a dyn ObjectStore, newest: &Listed<'_>) -> io::Result<Self> {
+        let cutoff = newest.points.stored_at - DAY_SECONDS;
+        let blocks = PrefixSet::list(store, &|object| object.stored_at < cutoff)?;
+        Ok(Self {
+            store,
+            cutoff,
+            blocks: Mutex::new(blocks),
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.blocks).is_empty()
+    }
+
+    pub(super) fn spare(&self, needed: Needed) -> io::Result<()> {
+        let unreadable = needed.find_missing(self.store, &mut |hash| {
+            lock(&self.blocks).remove(hash);
+            true
+        })?;
+        unreadable.iter().next().map_or(Ok(()), |hash| {
+            Err(unusable(
+                &hash.block_key(),
+                "is missing or damaged, and names other blocks; wait until its copy expires",
+            ))
+        })
+    }
+
+    pub(super) fn spare_copies(&self, copies: &[Listed<'_>]) -> io::Result<()> {
+        // Each thread may hold the description of a whole directory.
+        parallel::map(copies, 2, |listed| self.spare(listed.needed(self.store)?)).map(drop)
+    }
+
+    /// At most [`GARBAGE_MAX`] of them.
+    pub(super) fn hashes(&self) -> io::Result<Vec<Sha256>> {
+        let (unused, mut garbage) = (lock(&self.blocks), Vec::new());
+        if !unused.is_empty() {
+            blocks::walk(
+                self.store,
+                &|object| object.stored_at < self.cutoff,
+                &mut |hash| {
+                    if garbage.len() < GARBAGE_MAX && unused.contains(hash) {
+                        garbage.push(hash);
+                    }
+                },
+            )?;
+        }
+        Ok(garbage)
+    }
+}
