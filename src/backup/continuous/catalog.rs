@@ -251,7 +251,10 @@ impl DatedCopy {
     }
 
     /// `None` if that point is missing or damaged.
-    fn last_header(&self, store: &dyn ObjectStore) -> io::Result<Option<(Header, Link)>> {
+    pub(super) fn last_header(
+        &self,
+        store: &dyn ObjectStore,
+    ) -> io::Result<Option<(Header, Link)>> {
         let found = if_usable(Point::read_header(store, &self.key(self.last)))?;
         Ok(found.filter(|(_, link)| self.is_target_of(link, self.last)))
     }

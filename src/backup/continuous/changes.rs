@@ -13,6 +13,7 @@ use super::capture::{self, Files, modified_ns};
 use super::compaction::{self, Deferred};
 use super::damage::IS_OFFLINE;
 use super::entry::Entry;
+use super::extent::Extent;
 use super::gaps::{Gaps, vanished_before_stop};
 use super::manifest::{Manifest, top_directory};
 use super::packing::Packer;
@@ -116,6 +117,13 @@ impl Tracker {
     /// Whether some uploads are in no point yet.
     pub(super) fn has_uploads(&self) -> bool {
         self.compaction.is_some() || !self.uploaded.is_empty()
+    }
+
+    /// The extents that the next point may name without uploading them.
+    pub(super) fn extents(&self) -> impl Iterator<Item = &Extent> {
+        let old = self.old_point.iter().flat_map(|old| old.manifest.extents());
+        let uploaded = self.uploaded.values().flat_map(|entry| &entry.extents);
+        self.manifest.extents().chain(old).chain(uploaded)
     }
 
     /// Collects the output of compaction, if it is uploaded or `waits` is set.

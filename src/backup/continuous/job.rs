@@ -70,7 +70,7 @@ impl Job<'_> {
                 "{DAMAGED}, or give --allow-damage"
             )));
         }
-        writer.last_round(now_ms(), Duration::MAX)?;
+        store_making_room(&mut writer, is_damaged)?;
         writer.start_checkpoint();
         writer.wait_for_background();
         if let Some(inspection) =
@@ -162,9 +162,32 @@ impl Job<'_> {
     }
 }
 
+/// Stores a single backup. If that fails, it deletes the unused blocks and tries again.
+fn store_making_room(writer: &mut Writer, is_damaged: bool) -> io::Result<()> {
+    let error = match writer.last_round(now_ms(), Duration::MAX) {
+        Err(error) if !is_damaged && !is_replaced(&error) => error,
+        result => return result,
+    };
+    writer.start_reclaiming();
+    let result = if writer.collect_reclaimed(true) {
+        while writer.sweep() {}
+        writer.last_round(now_ms(), Duration::MAX)
+    } else {
+        Err(error)
+    };
+    result.map_err(|error| with_advice(writer, error))
+}
+
+fn with_advice(writer: &Writer, error: io::Error) -> io::Error {
+    match writer.advice_for(&error) {
+        Some(advice) => io::Error::new(error.kind(), format!("{error}. {advice}")),
+        None => error,
+    }
+}
+
 pub(super) struct Follower<'a> {
     job: &'a Job<'a>,
-    writer: Writer,
+    pub(super) writer: Writer,
     started_ms: i64,
     /// The age at which the last point is overdue.
     age_max_ms: i64,
@@ -211,8 +234,15 @@ impl<'a> Follower<'a> {
     /// Fails only if the directory was replaced.
     pub(super) fn round(&mut self) -> io::Result<()> {
         let result = self.writer.round(now_ms());
+        self.writer.collect_reclaimed(false);
+        let error = result.as_ref().err();
+        let advice = error.and_then(|error| self.writer.advice_for(error));
+        let has_new_advice = advice.is_some_and(|advice| {
+            let reported = self.problem.as_ref();
+            !reported.is_some_and(|problem| problem.ends_with(advice))
+        });
         // The errors of one outage differ, because they name objects. `status` has the latest.
-        let is_same_outage = self.has_failed && result.is_err();
+        let is_same_outage = self.has_failed && result.is_err() && !has_new_advice;
         self.has_failed = result.is_err();
         let problem = match result {
             Ok(()) => {
@@ -223,7 +253,8 @@ impl<'a> Follower<'a> {
             Err(error) if is_replaced(&error) => return Err(error),
             Err(error) => {
                 self.inspected = None;
-                Some(self.job.failure(&error))
+                self.writer.start_reclaiming();
+                Some(self.job.failure(&with_advice(&self.writer, error)))
             }
         };
         self.report(problem, is_same_outage);

@@ -34,6 +34,7 @@ mod packing;
 mod parallel;
 mod point;
 mod progress;
+mod reclaim;
 mod replay;
 mod scan;
 mod snapshot;

@@ -101,6 +101,8 @@ impl Uploader {
         hashes
             .retain(|hash| !current.contains(&hash.prefix()) && !previous.contains(&hash.prefix()));
         parallel::map(&hashes, REQUESTS, |hash| {
+            // A request that fails may still have its effect.
+            lock(&self.present).remove(hash);
             self.store.delete(&hash.block_key())
         })
         .map(drop)

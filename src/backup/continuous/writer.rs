@@ -19,6 +19,7 @@ use super::identity::{Identity, State};
 use super::manifest::Manifest;
 use super::parallel::REQUESTS;
 use super::point::{self, Header};
+use super::reclaim::{Reclaimer, Search};
 use super::snapshot::{Limit, Snapshot};
 use super::upgrade::OldPoint;
 use super::upkeep::{DAMAGED, Findings, Inspection, Keep};
@@ -46,6 +47,8 @@ struct OpenCopy {
     is_pruned: bool,
     /// Blocks that only deleted copies needed.
     garbage: Vec<Sha256>,
+    /// Its results end with this copy, as does the protection of reused blocks soon afterwards.
+    reclaimer: Reclaimer,
 }
 
 impl OpenCopy {
@@ -64,6 +67,7 @@ impl OpenCopy {
             has_lost_objects: false,
             is_pruned: false,
             garbage: Vec::new(),
+            reclaimer: Reclaimer::default(),
         }
     }
 }
@@ -535,6 +539,53 @@ impl Writer {
             self.copy.is_pruned = matches!(&pruned, Ok(garbage) if garbage.len() < GARBAGE_MAX);
             self.prune_error = pruned.map(|garbage| self.copy.garbage = garbage).err();
         }
+    }
+
+    /// After a failed round, looks for unused blocks in the background. [`Self::sweep`] deletes them.
+    pub(super) fn start_reclaiming(&mut self) {
+        let copy = &mut self.copy;
+        let is_in_doubt = self.has_diverged
+            || self.fork.is_some()
+            || self.tracker.damage.is_some()
+            || copy.has_lost_objects;
+        if is_in_doubt || copy.reclaimer.is_running() || !copy.garbage.is_empty() {
+            return;
+        }
+        // The round has reported a directory that cannot be read.
+        let Ok(identity) = Identity::read(&self.root) else {
+            return;
+        };
+        // This includes the pending point.
+        let mut needed = copy.checkpoints.needed.clone();
+        self.tracker.extents().for_each(|extent| needed.add(extent));
+        copy.reclaimer.start(Search {
+            store: Arc::clone(&self.store),
+            identity,
+            known_copy: copy.next.previous.as_ref().map(|link| link.copy.clone()),
+            needed,
+        });
+    }
+
+    /// Takes the result of that search, if it has ended or `waits` is set. Returns whether it has
+    /// found unused blocks.
+    pub(super) fn collect_reclaimed(&mut self, waits: bool) -> bool {
+        let found = self.copy.reclaimer.collect(waits);
+        let Some(garbage) = found.filter(|garbage| !garbage.is_empty() && self.fork.is_none())
+        else {
+            return false;
+        };
+        // This may replace what pruning has found.
+        (self.copy.garbage, self.copy.is_pruned) = (garbage, false);
+        true
+    }
+
+    /// What an operator can do about the error of a round, if that says that the store is full.
+    pub(super) fn advice_for(&self, error: &io::Error) -> Option<&str> {
+        let is_full = matches!(
+            error.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        );
+        self.copy.reclaimer.advice.as_deref().filter(|_| is_full)
     }
 
     /// Deletes a few unused blocks, and returns whether more are left.

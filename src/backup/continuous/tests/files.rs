@@ -123,7 +123,7 @@ fn cleanup_is_not_paused_during_a_request() {
     site.assert_restorable();
 }
 
-fn job<'a>(site: &'a Site, location: &'a Location) -> Job<'a> {
+pub(super) fn job<'a>(site: &'a Site, location: &'a Location) -> Job<'a> {
     Job {
         root: &site.data,
         location,

@@ -27,7 +27,7 @@ fn sites_with_copies() -> [Site; 3] {
 }
 
 /// Empties the listing with this index, counted from now.
-fn empty_one_listing(site: &Site, index: usize) {
+pub(super) fn empty_one_listing(site: &Site, index: usize) {
     let mut listings = 0;
     site.store.state().requests.clear();
     site.store.on_request(move |line| {

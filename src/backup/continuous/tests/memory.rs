@@ -13,6 +13,7 @@ pub(super) enum Fate {
     Refused,
     /// The key lacks the permission.
     Denied,
+    Full,
     /// The request has its effect, but the response is lost.
     Unconfirmed,
     /// A PUT fails, and has its effect at [`Memory::deliver`].
@@ -62,6 +63,10 @@ impl State {
 fn respond(fate: Fate) -> io::Result<()> {
     match fate {
         Fate::Done => Ok(()),
+        Fate::Full => Err(io::Error::new(
+            io::ErrorKind::StorageFull,
+            "the store is full",
+        )),
         Fate::Denied => Err(io::ErrorKind::PermissionDenied.into()),
         _ => Err(io::Error::other("the store is down")),
     }
@@ -139,9 +144,9 @@ impl ObjectStore for Memory {
         match fate {
             Fate::Done | Fate::Unconfirmed => state.insert(key, content),
             Fate::Delayed => state.delayed.push((key.to_owned(), content.to_vec())),
-            Fate::Refused | Fate::Denied | Fate::Empty => {}
+            Fate::Refused | Fate::Denied | Fate::Full | Fate::Empty => {}
         }
-        respond(fate).map_err(|error| io::Error::other(format!("{key}: {error}")))
+        respond(fate).map_err(|error| io::Error::new(error.kind(), format!("{key}: {error}")))
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {

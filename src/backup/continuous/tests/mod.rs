@@ -9,6 +9,7 @@ mod bases;
 mod checkpoints;
 mod fence;
 mod files;
+mod full;
 mod history;
 mod listings;
 mod memory;

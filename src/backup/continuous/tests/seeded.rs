@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 
 use super::memory::Fate;
-use super::site::{DAY_MS, Site, copy_name, last_time};
+use super::site::{DAY_MS, Site, copy_name, last_time, reclaim};
 use crate::backup::continuous::snapshot::Snapshot;
 use crate::backup::continuous::upkeep::Keep;
 use crate::backup::continuous::writer::Writer;
@@ -119,13 +119,29 @@ impl Life {
                 self.open_writer();
             }
             7 => self.site.store.deliver(),
+            8 => self.delete_old_copies(),
             _ => self.writer.wait_for_background(),
+        }
+    }
+
+    /// As the operator of a full store does. Their blocks remain.
+    fn delete_old_copies(&mut self) {
+        let kept = &self.points[self.rng.usize(..self.points.len())].copy;
+        let count = self.points.partition_point(|point| point.copy < *kept);
+        self.site.store.deliver();
+        for point in self.points.drain(..count) {
+            self.site
+                .store
+                .remove_all(&format!("copies/{}", point.copy));
         }
     }
 
     fn store_point(&mut self) {
         let writer = &mut self.writer;
-        retry(|| writer.round(self.day * DAY_MS));
+        retry(|| {
+            let result = writer.round(self.day * DAY_MS);
+            result.inspect_err(|_| reclaim(writer))
+        });
         assert_eq!(writer.stored.as_ref().unwrap().damage, None);
         writer.start_checkpoint();
         self.points.push(Expected {

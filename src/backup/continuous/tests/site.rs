@@ -250,6 +250,13 @@ pub(super) fn upkeep(writer: &mut Writer, keep: Keep) -> String {
     writer.problem().unwrap_or_default()
 }
 
+/// What follows a failed round.
+pub(super) fn reclaim(writer: &mut Writer) {
+    writer.start_reclaiming();
+    writer.collect_reclaimed(true);
+    while writer.sweep() {}
+}
+
 /// Stores a checkpoint, if one is due.
 pub(super) fn checkpoint(writer: &mut Writer) {
     writer.start_checkpoint();
