@@ -219,27 +219,39 @@ impl Client {
                 body,
             })
         };
-        exchange().map_err(|error| {
-            let text = error.to_string();
-            let cause = text
-                .split('?')
-                .next()
-                .unwrap_or_default()
-                .trim_start_matches("io: ");
-            let advice = if cause.contains("UnknownIssuer") {
-                "; its certificate is not trusted, so set AWS_CA_BUNDLE to the certificate of its CA"
-            } else if cause.contains("InvalidContentType") {
-                "; it does not speak TLS, so use http:// or another port"
-            } else if cause.contains("CaUsedAsEndEntity") {
-                &replacement_advice(url)
-            } else if method == "PUT" && (cause.contains("reset") || cause.contains("Broken pipe")) {
-                "; some stores close the connection to refuse an upload, so check that the key has s3:PutObject"
-            } else {
-                ""
-            };
-            io::Error::other(format!("cannot reach {}: {cause}{advice}", origin(url)))
-        })
+        exchange().map_err(|error| transport_error(method, url, &error))
     }
+}
+
+/// Its kind is `ConnectionReset` if the peer has closed the connection.
+fn transport_error(method: &str, url: &Url, error: &ureq::Error) -> io::Error {
+    let text = error.to_string();
+    let cause = text
+        .split('?')
+        .next()
+        .unwrap_or_default()
+        .trim_start_matches("io: ");
+    let is_reset = cause.contains("reset") || cause.contains("Broken pipe");
+    let advice = if cause.contains("UnknownIssuer") {
+        "; its certificate is not trusted, so set AWS_CA_BUNDLE to the certificate of its CA"
+    } else if cause.contains("InvalidContentType") {
+        "; it does not speak TLS, so use http:// or another port"
+    } else if cause.contains("CaUsedAsEndEntity") {
+        &replacement_advice(url)
+    } else if method == "PUT" && is_reset {
+        "; some stores close the connection to refuse an upload, so check that the key has s3:PutObject"
+    } else {
+        ""
+    };
+    let kind = if is_reset {
+        io::ErrorKind::ConnectionReset
+    } else {
+        io::ErrorKind::Other
+    };
+    io::Error::new(
+        kind,
+        format!("cannot reach {}: {cause}{advice}", origin(url)),
+    )
 }
 
 /// A body that reports its progress. Its first part does not count, because a socket accepts that

@@ -268,16 +268,24 @@ impl ObjectStore for S3 {
     }
 
     fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {
-        let key = format!("{}{key}", self.prefix);
+        let path = format!("{}{key}", self.prefix);
         // Unlike the newer checksum headers, every store checks this one.
         let digest = STANDARD.encode(md5::compute(content).0);
         let sign = |credentials: &Credentials| {
-            let mut action = self.bucket.put_object(Some(credentials), &key);
+            let mut action = self.bucket.put_object(Some(credentials), &path);
             action.headers_mut().insert("content-md5", digest.as_str());
             action.sign(SIGNATURE_LIFETIME)
         };
-        let response = self.send("PUT", &sign, &[("content-md5", &digest)], Some(content))?;
-        self.accept("PutObject", &key, response).map(drop)
+        let sent = self.send("PUT", &sign, &[("content-md5", &digest)], Some(content));
+        let is_refused = match &sent {
+            Ok(response) => (400..500).contains(&response.status),
+            Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
+        };
+        // A locked bucket refuses to overwrite the object of an attempt whose response was lost.
+        if is_refused && matches!(self.get(key), Ok(Some(found)) if found == content) {
+            return Ok(());
+        }
+        self.accept("PutObject", &path, sent?).map(drop)
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {

@@ -134,6 +134,25 @@ fn an_error_names_the_fix_and_no_signature_and_a_redirect_is_not_followed() {
 }
 
 #[test]
+fn a_refused_overwrite_succeeds_only_if_the_object_has_the_same_bytes() {
+    for refusal in [
+        (409, "<Code>ObjectLockedByBucketPolicy</Code>"),
+        (403, "<Code>RetentionPolicyNotMet</Code>"),
+    ] {
+        let put = |found| {
+            Mock::start(&[(0, ""), refusal, found])
+                .with_keys()
+                .put("a", b"hello")
+        };
+        put((200, "hello")).unwrap();
+        for found in [(200, "hell"), (404, "<Code>NoSuchKey</Code>"), (403, "")] {
+            let error = put(found).unwrap_err().to_string();
+            assert!(error.contains("s3:PutObject"), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_listing_has_all_pages_or_fails() {
     let page = |rest: &str| {
         let object =
