@@ -168,18 +168,14 @@ impl S3 {
         }
         let region = response.region.as_deref().or(response.element("Region"));
         let advice = match region.filter(|region| *region != self.bucket.region()) {
-            Some(region) => format!("set AWS_REGION={}", one_line(region)),
-            None => advice(&response).to_owned(),
+            Some(region) => Some(format!("set AWS_REGION={}", one_line(region))),
+            None => advice(&response).map(str::to_owned),
         };
-        let kind = match response.element("Code") {
-            Some("InvalidObjectState") => io::ErrorKind::InvalidData,
-            _ if matches!(response.status, 403 | 404) => io::ErrorKind::PermissionDenied,
-            _ => io::ErrorKind::Other,
-        };
+        let advice = advice.map_or(String::new(), |advice| format!("; {advice}"));
         Err(io::Error::new(
-            kind,
+            error_kind(&response),
             format!(
-                "{} refused s3:{action} for s3://{}/{key} with {}; {advice}",
+                "{} refused s3:{action} for s3://{}/{key} with {}{advice}",
                 origin(self.bucket.base_url()),
                 self.bucket.name(),
                 response.reason()
@@ -226,11 +222,32 @@ impl S3 {
     }
 }
 
-fn advice(response: &Response) -> &'static str {
-    match (
-        response.status,
-        response.element("Code").unwrap_or_default(),
-    ) {
+/// Stores have no common code for this. Backblaze B2 says it only in the message.
+fn is_full(response: &Response) -> bool {
+    let code = response.element("Code").unwrap_or_default();
+    let message = response.element("Message").unwrap_or_default();
+    response.status == 507
+        || code.ends_with("QuotaExceeded")
+        || message.contains("storage cap exceeded")
+}
+
+fn error_kind(response: &Response) -> io::ErrorKind {
+    match (response.status, response.element("Code")) {
+        _ if is_full(response) => io::ErrorKind::StorageFull,
+        (_, Some("InvalidObjectState")) => io::ErrorKind::InvalidData,
+        (_, Some("NoSuchBucket")) => io::ErrorKind::Other,
+        (401 | 403 | 404, _) | (_, Some("ExpiredToken" | "InvalidToken")) => {
+            io::ErrorKind::PermissionDenied
+        }
+        _ => io::ErrorKind::Other,
+    }
+}
+
+/// `None` for an unknown code, which the store's own message explains best.
+fn advice(response: &Response) -> Option<&'static str> {
+    let code = response.element("Code").unwrap_or_default();
+    Some(match (response.status, code) {
+        _ if is_full(response) => "make room in the store, or raise its quota",
         (_, "NoSuchBucket") => "create the bucket, or correct its name",
         (_, "InvalidAccessKeyId") => "check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL",
         (_, "SignatureDoesNotMatch") => "check AWS_SECRET_ACCESS_KEY and AWS_REGION",
@@ -239,11 +256,16 @@ fn advice(response: &Response) -> &'static str {
         (300..=399, _) => {
             "redirects are not followed, so set AWS_ENDPOINT_URL to the store's final URL, and AWS_REGION to the bucket's region"
         }
-        (401 | 403, _) => "check the key's permissions, and this machine's clock",
+        (401, _) | (403, "" | "AccessDenied" | "RequestTimeTooSkewed") => {
+            "check the key's permissions, and this machine's clock"
+        }
         (413, _) => "let the store and any proxy before it accept requests of 16 MiB",
         (408 | 429 | 500.., _) => "check the state of the store",
-        _ => "check AWS_ENDPOINT_URL and AWS_REGION",
-    }
+        (_, "" | "NoSuchKey" | "AuthorizationQueryParametersError") => {
+            "check AWS_ENDPOINT_URL and AWS_REGION"
+        }
+        _ => return None,
+    })
 }
 
 fn is_missing(response: &Response) -> bool {

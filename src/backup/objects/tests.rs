@@ -153,6 +153,46 @@ fn a_refused_overwrite_succeeds_only_if_the_object_has_the_same_bytes() {
 }
 
 #[test]
+fn an_error_has_the_stores_own_words_and_no_advice_that_they_do_not_support() {
+    use io::ErrorKind::{Other, PermissionDenied, StorageFull};
+    const FULL: &str = "; make room in the store, or raise its quota";
+    for (status, code, message, kind, advice) in [
+        (
+            400,
+            "XMinioAdminBucketQuotaExceeded",
+            "Full",
+            StorageFull,
+            FULL,
+        ),
+        (403, "QuotaExceeded", "Full", StorageFull, FULL),
+        (
+            403,
+            "AccessDenied",
+            "storage cap exceeded",
+            StorageFull,
+            FULL,
+        ),
+        (507, "XMinioStorageFull", "Full", StorageFull, FULL),
+        (400, "Novel", "Its own words", Other, ""),
+        (403, "Novel", "Its own words", PermissionDenied, ""),
+        (
+            404,
+            "NoSuchBucket",
+            "Gone",
+            Other,
+            "; create the bucket, or correct its name",
+        ),
+    ] {
+        let body = format!("<Code>{code}</Code><Message>{message}</Message>");
+        let mock = Mock::start(&[(status, body.as_str()); 7]);
+        let error = mock.with_keys().put("a", b"").unwrap_err();
+        let end = format!("HTTP {status} {code} ({message}){advice}");
+        assert!(error.to_string().ends_with(&end), "{error}");
+        assert_eq!(error.kind(), kind, "{error}");
+    }
+}
+
+#[test]
 fn a_listing_has_all_pages_or_fails() {
     let page = |rest: &str| {
         let object =
