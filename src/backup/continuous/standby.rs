@@ -204,8 +204,13 @@ impl<'a> Position<'a> {
         if !is_catalog_due {
             let copy = Selection::default().find(&self.catalog)?;
             for _ in 0..SERIAL_POINTS_MAX {
-                let next = copy.point(store, self.snapshot.header.number + 1);
-                let Some((point, link)) = if_usable(next)? else {
+                let next = match copy.point(store, self.snapshot.header.number + 1) {
+                    // Some stores deny the download of a missing object. If the key has lost its
+                    // permission, the next reading of the catalog fails.
+                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
+                    next => if_usable(next)?,
+                };
+                let Some((point, link)) = next else {
                     return Ok(self);
                 };
                 self.snapshot.apply(copy, &point, link)?;

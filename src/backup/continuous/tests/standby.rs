@@ -239,6 +239,16 @@ fn a_standby_only_reads_the_store_and_is_never_served() {
 }
 
 #[test]
+fn a_standby_is_not_behind_if_the_store_denies_the_download_of_a_missing_point() {
+    let (site, mut writer, spare) = pair();
+    site.store.state().hides_missing = true;
+    let mut standby = spare.follow();
+    catch_up(&mut standby).unwrap();
+    append(&site, &mut writer, 100);
+    assert_eq!(standby.round().unwrap(), last_time(&writer));
+}
+
+#[test]
 fn a_standby_ages_while_the_store_is_unreachable_and_survives_a_failed_takeover() {
     let (site, mut writer, spare) = pair();
     let mut standby = spare.follow();
