@@ -10,7 +10,7 @@ use super::advice::{Advisor, is_repairable};
 use super::blocks::{Sha256, is_unusable};
 use super::catalog::{Catalog, DatedCopy};
 use super::damage;
-use super::followed::takeover_hint;
+use super::followed::with_takeover_hint;
 use super::identity::State;
 use super::point::Header;
 use super::replay::Hole;
@@ -56,12 +56,7 @@ pub(crate) fn restore(
             intact,
         })
     };
-    let with_hint = |error: io::Error| {
-        io::Error::new(
-            error.kind(),
-            format!("{error}{}", takeover_hint(target.dir)),
-        )
-    };
+    let with_hint = |error| with_takeover_hint(target.dir, error);
     let damaged = target.run(&mut |dir| download(dir).map_err(with_hint))?;
     Ok(damaged.max(losses))
 }

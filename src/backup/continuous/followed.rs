@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -72,19 +72,28 @@ impl Followed {
     }
 }
 
-/// What to append to an error of the store. It is empty unless the data directory is a standby
-/// that holds a whole point.
-pub(crate) fn takeover_hint(dir: &Path) -> String {
+/// Offers `--without-store` in an error of the store, if the data directory is a standby that holds
+/// a whole point. A refused permission or a full disk can be fixed without losing records.
+pub(crate) fn with_takeover_hint(dir: &Path, error: io::Error) -> io::Error {
+    let has_harmless_fix = matches!(
+        error.kind(),
+        ErrorKind::PermissionDenied
+            | ErrorKind::ReadOnlyFilesystem
+            | ErrorKind::StorageFull
+            | ErrorKind::QuotaExceeded
+    );
     let followed = Followed::read(&dir.join(RESTORE_PARTIAL)).unwrap_or_default();
-    let Some(held) = followed.and_then(|followed| followed.held) else {
-        return String::new();
+    let held = followed.and_then(|followed| followed.held);
+    let Some(held) = held.filter(|_| !has_harmless_fix) else {
+        return error;
     };
-    format!(
-        ". If the store cannot be brought back, add --without-store to take over at {}, the \
+    let text = format!(
+        "{error}. If the store cannot be brought back, add --without-store to take over at {}, the \
          standby's last whole point. That loses all later records, and nothing fences the old \
          machine then, so keep it off",
         format_time(held.header.time_ms)
-    )
+    );
+    io::Error::new(error.kind(), text)
 }
 
 /// The same for every spelling of a path.

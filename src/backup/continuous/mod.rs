@@ -51,7 +51,7 @@ mod writer;
 pub(crate) use catalog::Catalog;
 pub(crate) use download::{restore, restore_held};
 pub(crate) use fence::is_replaced;
-pub(crate) use followed::{check_location, takeover_hint};
+pub(crate) use followed::{check_location, with_takeover_hint};
 pub(crate) use identity::note_restore;
 pub(crate) use job::Job;
 pub(crate) use point::exact_time;

@@ -97,7 +97,7 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 .open(args.access.into(), Reserve(0))
                 .map_err(failed)?;
             let Some(target) = target else {
-                let catalog = read_catalog(&*store, &location)?;
+                let catalog = read_catalog(&*store, &location).map_err(failed)?;
                 return list(&*store, &catalog, args.json).map(|()| ExitCode::SUCCESS);
             };
             if let Location::Path(path) = &location {
@@ -124,7 +124,7 @@ pub(in crate::cli) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 let _ = continuous::note_restore(target.dir);
             })
         }
-        (None, _) => return Err(not_continuous(&args.copy)),
+        (None, _) => return Err(failed(not_continuous(&args.copy))),
     };
     let damaged = damaged.map_err(cannot_restore)?;
     if args.at.is_some() {
@@ -138,24 +138,24 @@ fn has_lost_store(dir: &Path, copy: &Path) -> bool {
     is_standby(&DiskFs, dir) && check_data_directory(copy).is_err()
 }
 
-fn with_hint(dir: &Path) -> impl Fn(Failure) -> Failure {
-    move |failure| match failure {
-        Failure::Failed(text) => Failure::Failed(text + continuous::takeover_hint(dir).as_str()),
-        usage @ Failure::Usage(_) => usage,
-    }
+fn with_hint(dir: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| failed(continuous::with_takeover_hint(dir, error))
 }
 
-fn not_continuous(copy: &Path) -> Failure {
+fn not_continuous(copy: &Path) -> io::Error {
     let name = copy.display();
-    failed(match copy.read_dir().map(Iterator::count) {
-        Err(error) => {
-            format!("cannot read {name}: {error}; check the path, its mount and its owner")
-        }
-        Ok(0) => format!("{name} holds no continuous backup; check the path and its mount"),
-        Ok(_) => format!(
-            "{name} holds no continuous backup, which --follow, --list, --at and --copy need; restore a plain copy by its path"
+    match copy.read_dir().map(Iterator::count) {
+        Err(error) => io::Error::new(
+            error.kind(),
+            format!("cannot read {name}: {error}; check the path, its mount and its owner"),
         ),
-    })
+        Ok(0) => io::Error::other(format!(
+            "{name} holds no continuous backup; check the path and its mount"
+        )),
+        Ok(_) => io::Error::other(format!(
+            "{name} holds no continuous backup, which --follow, --list, --at and --copy need; restore a plain copy by its path"
+        )),
+    }
 }
 
 fn follow(
@@ -167,7 +167,7 @@ fn follow(
     sys::release_large_buffers();
     // At the first start, a failure is probably a mistake in the setup.
     if !is_standby(&DiskFs, target.dir) {
-        read_catalog(store, location)?;
+        read_catalog(store, location).map_err(failed)?;
     }
     // A standby can end at any moment, and keeps its files.
     signals::before_end(|| std::process::exit(0)).map_err(cannot_follow)?;
@@ -176,13 +176,10 @@ fn follow(
     Err(cannot_follow(error))
 }
 
-pub(super) fn read_catalog(
-    store: &dyn ObjectStore,
-    location: &Location,
-) -> Result<Catalog, Failure> {
-    let catalog = Catalog::read(store).map_err(failed)?;
+pub(super) fn read_catalog(store: &dyn ObjectStore, location: &Location) -> io::Result<Catalog> {
+    let catalog = Catalog::read(store)?;
     if catalog.is_empty() {
-        return Err(failed(format!(
+        return Err(io::Error::other(format!(
             "found no backup in {location}; give the whole location, exactly as you gave it to --backup or to `mini-broker backup`"
         )));
     }

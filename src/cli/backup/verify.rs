@@ -22,7 +22,7 @@ pub(in crate::cli) fn run(
     json: bool,
 ) -> Result<ExitCode, Failure> {
     let store = location.open(access.into(), Reserve(0)).map_err(failed)?;
-    let catalog = read_catalog(&*store, location)?;
+    let catalog = read_catalog(&*store, location).map_err(failed)?;
     let result = continuous::verify(&*store, &catalog, say)
         .map_err(|error| failed(format!("cannot verify {location}: {error}")))?;
     let mut out = Vec::new();

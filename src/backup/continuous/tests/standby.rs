@@ -249,6 +249,16 @@ fn a_standby_is_not_behind_if_the_store_denies_the_download_of_a_missing_point()
 }
 
 #[test]
+fn a_takeover_that_is_denied_a_download_is_not_advised_to_do_without_the_store() {
+    let (site, mut writer, spare) = pair();
+    spare.follow().round().unwrap();
+    append(&site, &mut writer, 30_000);
+    site.store.fail("GET blocks", Fate::Denied);
+    let error = spare.restore_here(Selection::default()).unwrap_err();
+    assert!(!error.to_string().contains("--without-store"), "{error}");
+}
+
+#[test]
 fn a_standby_ages_while_the_store_is_unreachable_and_survives_a_failed_takeover() {
     let (site, mut writer, spare) = pair();
     let mut standby = spare.follow();
