@@ -148,8 +148,9 @@ def systemd() -> None:
     files = {program: "mini-broker", DOCS: "docs", HERE / "systemd": "test"}
     volumes = [f"--volume={source}:/release/{name}:ro" for source, name in files.items()]
     network = ("--network=none", "--add-host=broker.example.com:127.0.0.1")
-    # The unit's sandbox needs mounts, and PrivateUsers needs to see the processes that ProtectProc hides.
-    podman("run", "--detach", "--name=server", "--cap-add=SYS_ADMIN,SYS_PTRACE", *network, *volumes, "--rootfs", f"{TOOLS}/debian:O", "/sbin/init")
+    # The unit's sandbox needs mounts, and PrivateUsers needs to see the processes that ProtectProc hides. FUSE stands in for a dead NAS.
+    rights = ("--cap-add=SYS_ADMIN,SYS_PTRACE", "--device=/dev/fuse")
+    podman("run", "--detach", "--name=server", *rights, *network, *volumes, "--rootfs", f"{TOOLS}/debian:O", "/sbin/init")
     try:
         podman("exec", "server", "sh", "-c", "until systemctl is-active --quiet multi-user.target; do sleep 0.2; done")
         subprocess.run(["podman", "exec", "--workdir=/release", "server", "./test"], check=True, timeout=900)
