@@ -529,7 +529,8 @@ impl Catalog {
             })
         };
         let related = newest(&|copy, first| identity.wrote(first) && !self.is_stray(copy))
-            .or_else(|| newest(&|_, first| identity.may_continue(first)));
+            .or_else(|| newest(&|_, first| !identity.wrote(first) && identity.may_continue(first)))
+            .or_else(|| newest(&|_, first| identity.wrote(first)));
         let is_all_unreadable = self.copies.iter().all(|copy| copy.first.is_none());
         let restored = identity.restored.as_ref();
         let is_restored_from_here = restored.is_some_and(|(name, _)| self.find(name).is_some());

@@ -541,7 +541,7 @@ impl Writer {
         }
     }
 
-    /// After a failed round, looks for unused blocks in the background. [`Self::sweep`] deletes them.
+    /// After a failed round, looks in the background for unused blocks for [`Self::sweep`].
     pub(super) fn start_reclaiming(&mut self) {
         let copy = &mut self.copy;
         let is_in_doubt = self.has_diverged

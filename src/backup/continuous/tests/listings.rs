@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, assert_fails, checkpoint, copy_name, last_time, upkeep};
 use crate::backup::continuous::Catalog;
+use crate::backup::continuous::identity::State;
 use crate::backup::continuous::snapshot::Snapshot;
 use crate::backup::continuous::upkeep::Keep;
 
@@ -23,7 +24,13 @@ fn sites_with_copies() -> [Site; 3] {
     });
     let mut moved = moved.restore(None, None).unwrap();
     moved.start();
+    forget_restored_point(&moved);
     [young, old, moved]
+}
+
+/// As after `--allow-damage`. Otherwise a GET of that point reveals an empty listing at once.
+fn forget_restored_point(site: &Site) {
+    State::update(&site.data, &|state| state.restored = None).unwrap();
 }
 
 /// Empties the listing with this index, counted from now.
@@ -76,6 +83,23 @@ fn a_copy_that_the_store_does_not_list_is_not_reported_and_the_next_one_replaces
             site.assert_restorable();
         }
     }
+}
+
+#[test]
+fn a_restored_broker_continues_a_single_point_and_not_its_own_unlisted_copy() {
+    let original = Site::new();
+    original.back_up();
+    let mut site = original.restore(None, None).unwrap();
+    site.start();
+    // The first attempt raises the sequence above the original's.
+    site.store.fail("PUT copies", Fate::Refused);
+    assert_fails(site.writer().unwrap().round(NOW), "down");
+    forget_restored_point(&site);
+    site.store.fail("LIST", Fate::Empty);
+    assert_fails(site.writer().unwrap().round(NOW), "does not list");
+    site.store.recover();
+    assert_eq!(site.back_up().problem(), None);
+    site.assert_restorable();
 }
 
 #[test]
@@ -133,7 +157,6 @@ fn a_running_backup_continues_its_history_after_the_share_was_away() {
 fn no_empty_listing_makes_a_restore_pick_an_earlier_point() {
     let [_, site, _] = sites_with_copies();
     let mut writer = site.back_up();
-    checkpoint(&mut writer);
     writer.round(NOW).unwrap();
     for index in 0..7 {
         empty_one_listing(&site, index);
