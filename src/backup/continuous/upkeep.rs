@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::blocks::{self, PrefixSet, Sha256};
+use super::blocks::{self, PrefixSet, Sha256, if_usable};
 use super::catalog::{self, Catalog, DatedCopy};
 use super::garbage::{DAY_SECONDS, Listed, Unused};
 use super::ledger::Needed;
@@ -95,7 +95,9 @@ impl Inspection {
             .find_missing(&*self.store, &mut |hash| present.contains(hash))?;
         if present.is_empty()
             && let Some(key) = missing.iter().next().map(|hash| hash.block_key())
-            && matches!(self.store.get(&key), Ok(Some(block)) if !block.is_empty())
+            && self.store.has(&key)?
+            // An archived block exists too.
+            && if_usable(self.store.get(&key))?.is_some()
         {
             return Err(catalog::unlisted(&key));
         }

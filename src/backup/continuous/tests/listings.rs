@@ -169,6 +169,18 @@ fn no_empty_listing_makes_a_restore_pick_an_earlier_point() {
 }
 
 #[test]
+fn blocks_do_not_count_as_lost_if_their_listing_is_empty_and_cannot_be_confirmed() {
+    let site = Site::new();
+    let writer = site.back_up();
+    site.store.on_request(|line| match line {
+        "LIST blocks" => Fate::Empty,
+        _ if line.starts_with("GET blocks") => Fate::Refused,
+        _ => Fate::Done,
+    });
+    assert_fails(writer.inspection(None).unwrap().run(), "down");
+}
+
+#[test]
 fn no_empty_listing_makes_an_inspection_delete_or_miss_anything() {
     let site = Site::new();
     for day in 0..3 {
