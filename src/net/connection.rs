@@ -392,7 +392,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     ///
     /// Over TCP, a close looks like the half-close of `printf 'TAIL t\n' | nc`, whose peer still
     /// reads. Only sending tells them apart, because a closed socket responds with a reset. So an
-    /// idle connection sends one probe, which the peer's program does not see.
+    /// idle connection sends one probe, a byte of urgent data. That is outside the stream, so the
+    /// peer's program does not see it.
     fn detect_closed_peer(&mut self) {
         if self.socket.is_closed {
             self.stage = Stage::Dead;

@@ -1,7 +1,7 @@
 //! The two kinds of queue in which connections wait: for a phase of the turn, or for a deadline.
 //!
 //! Both know their members, so pushing a connection twice does nothing, and a connection needs no
-//! flag that says where it is queued.
+//! flag to prevent that.
 //!
 //! A connection lives in a slot of the table, and slots are reused. Its [`ConnectionId`] is the
 //! slot plus a generation, which tells it from the other connections of that slot.
@@ -53,6 +53,7 @@ impl SlotSet {
 pub(super) struct SlotQueue {
     order: VecDeque<usize>,
     members: SlotSet,
+    has_removed: bool,
 }
 
 impl SlotQueue {
@@ -101,10 +102,17 @@ impl SlotQueue {
         Some(slot)
     }
 
-    /// Searches the queue only if the slot is a member.
+    /// Ends the slot's membership, but leaves its entry until [`Self::purge`]. A search for each of
+    /// many slots would take quadratic time.
     pub(super) fn remove(&mut self, slot: usize) {
-        if self.members.remove(slot) {
-            self.order.retain(|&queued| queued != slot);
+        self.has_removed |= self.members.remove(slot);
+    }
+
+    /// Drops the entries of removed slots. Call it before the queue is used again.
+    #[inline]
+    pub(super) fn purge(&mut self) {
+        if std::mem::take(&mut self.has_removed) {
+            self.order.retain(|&slot| self.members.contains(slot));
         }
     }
 }
@@ -213,6 +221,7 @@ mod tests {
         queue.push_front(3);
         assert_eq!((queue.pop(), queue.pop_at(1)), (Some(7), Some(5)));
         queue.remove(2);
+        queue.purge();
         queue.push(7);
         queue.push(5);
         queue.push_front(2);

@@ -1,6 +1,6 @@
 //! The slab of connections, and the queues of those that have something to do.
 //!
-//! A turn never scans the slab. Whoever changes a connection calls [`Table::reschedule`], which
+//! An ordinary turn does not scan the slab. Whoever changes a connection calls [`Table::reschedule`], which
 //! puts it into the queues that its state needs. Readiness is edge-triggered, so a connection that
 //! is in no queue is not visited again until its peer acts.
 
@@ -13,6 +13,7 @@ use slab::Slab;
 use crate::api::ConnectionId;
 use crate::fs::Fs;
 use crate::session::Session;
+use crate::work::Budget;
 
 use super::connection::{Connection, Stage};
 use super::memory::Memory;
@@ -58,15 +59,17 @@ impl Queues {
         self.input.contains(slot) || self.bulk_input.contains(slot)
     }
 
-    fn remove(&mut self, slot: usize) {
-        self.input.remove(slot);
-        self.bulk_input.remove(slot);
-        self.flush.remove(slot);
-        self.deferred_flush.remove(slot);
-        self.output.remove(slot);
-        self.cold.remove(slot);
-        self.auto_commit.remove(slot);
-        self.close.remove(slot);
+    /// All but the close queue, which a connection leaves last.
+    fn of_open_connections(&mut self) -> [&mut SlotQueue; 7] {
+        [
+            &mut self.input,
+            &mut self.bulk_input,
+            &mut self.flush,
+            &mut self.deferred_flush,
+            &mut self.output,
+            &mut self.cold,
+            &mut self.auto_commit,
+        ]
     }
 }
 
@@ -149,14 +152,26 @@ impl<F: Fs, T: Transport> Table<F, T> {
         (slot, entry.insert(connection))
     }
 
-    /// Removes the next connection of the close queue. Its slot can be reused from now on.
-    pub(super) fn remove_next_dead(&mut self) -> Option<Connection<F, T>> {
-        let slot = self.queues.close.pop()?;
-        let connection = self.slots.try_remove(slot)?;
-        self.queues.remove(slot);
-        self.memory
-            .release(&connection.account, connection.session.id());
-        Some(connection)
+    /// Removes the connections of the close queue and passes each to `close`, until the budget is
+    /// spent. Their slots can be reused from then on.
+    pub(super) fn remove_dead(&mut self, budget: Budget, mut close: impl FnMut(Connection<F, T>)) {
+        if self.queues.close.is_empty() {
+            return;
+        }
+        while !budget.is_spent()
+            && let Some(slot) = self.queues.close.pop()
+            && let Some(connection) = self.slots.try_remove(slot)
+        {
+            for queue in self.queues.of_open_connections() {
+                queue.remove(slot);
+            }
+            self.memory
+                .release(&connection.account, connection.session.id());
+            close(connection);
+        }
+        for queue in self.queues.of_open_connections() {
+            queue.purge();
+        }
     }
 
     pub(super) fn len(&self) -> usize {

@@ -11,7 +11,7 @@
 //!    sync bulk appends in the background (`broker/write/deferred.rs`). Meanwhile the connection
 //!    waits in the `deferred_flush` queue. [`Server::flush_broker`] moves it to the `flush` queue.
 //! 3. **Other output waits for its turn's flush,** because it may confirm or show a change that is
-//!    not yet durable. Requests that change nothing and show only published state are exempt: on a
+//!    not yet durable. Some requests that change nothing and show only published state are exempt: on a
 //!    slow disk, their responses leave before the sync ([`Server::may_send_early`]). The protocols
 //!    mark them with `Profile::independent` (`session/request.rs`).
 

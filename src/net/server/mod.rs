@@ -99,6 +99,8 @@ pub(crate) struct Server<F: Fs, T> {
     // Output and close.
     /// When the connections in the `cold` queue try again.
     cold_retry: Duration,
+    /// Memory for the slots that a visit of the output queue skips.
+    skipped: Vec<usize>,
     delivery: DeliveryChecks,
     stall_check: Option<Duration>,
     /// Limits the warnings about connections that were closed for stalling.
@@ -130,6 +132,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             unauthenticated: DelayQueue::new(LOGIN_TIMEOUT),
             wakeups: Wakeups::default(),
             cold_retry: Duration::ZERO,
+            skipped: Vec::new(),
             delivery: DeliveryChecks::new(),
             stall_check: None,
             stalled: Warnings::default(),
@@ -210,15 +213,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// socket.
     fn remove_dead(&mut self) {
         let budget = Budget::new(self.phase_work);
-        while !budget.is_spent()
-            && let Some(mut connection) = self.table.remove_next_dead()
-        {
+        self.table.remove_dead(budget, |mut connection| {
             work::charge(work::FILE);
             commit_delivered(&mut connection, &mut self.broker, self.now);
             let id = connection.session.id();
             self.broker.forget(id);
             log::debug!("connection={} closed", id.0);
-        }
+        });
     }
 }
 

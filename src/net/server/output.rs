@@ -36,15 +36,14 @@ impl<F: Fs, T: Transport> Server<F, T> {
         &mut self,
         mut try_send: impl FnMut(&mut Self, usize) -> bool,
     ) {
-        let mut skipped = Vec::new();
         for _ in 0..self.table.queues.output.len() {
             if let Some(slot) = self.table.queues.output.pop()
                 && !try_send(self, slot)
             {
-                skipped.push(slot);
+                self.skipped.push(slot);
             }
         }
-        while let Some(slot) = skipped.pop() {
+        while let Some(slot) = self.skipped.pop() {
             self.table.queues.output.push_front(slot);
         }
     }

@@ -19,7 +19,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         {
             return Some(Duration::ZERO);
         }
-        // This is at most a millisecond, the resolution of poll, so no deadline needs less.
+        // This is at most a millisecond, the resolution of poll, so it delays no deadline by more.
         if let Some(timeout) = self.bulk_timeout() {
             return Some(timeout);
         }
