@@ -34,6 +34,9 @@ pub(super) struct DatedCopy {
     pub(super) checkpoints: Vec<Checkpoint>,
     /// `None` if point 0 is missing or damaged.
     pub(super) first: Option<Header>,
+    /// The last point, if `first` is `None`. Such points remain if a share is mounted over a running
+    /// backup, whose point 0 is then below the mount.
+    last_without_first: Option<Header>,
     pub(super) is_format_1: bool,
     /// By the listings, from the newest checkpoint on. A point that was stored meanwhile may count.
     pub(super) first_unreadable: Option<u64>,
@@ -197,9 +200,13 @@ impl DatedCopy {
                 .map_or(has_unpadded_name, |first| first.is_format_1),
             first_unreadable: listed_last.and_then(|last| (start..=last).find(is_unreadable)),
             first,
+            last_without_first: None,
         };
         while store.has(&copy.key(copy.last + 1))? {
             copy.last += 1;
+        }
+        if copy.first.is_none() {
+            copy.last_without_first = copy.last_header(store)?.map(|(last, _)| last);
         }
         Ok(Some(copy))
     }
@@ -289,6 +296,13 @@ impl DatedCopy {
             first.directory_id == point.directory_id && first.sequence < point.sequence
         };
         self.last == 0 && self.first.as_ref().is_some_and(is_earlier)
+    }
+
+    /// Whether it has no point 0, and the directory of `point` sent all its points before that one.
+    fn lacks_first_and_precedes(&self, point: &Header) -> bool {
+        self.last_without_first.as_ref().is_some_and(|last| {
+            last.directory_id == point.directory_id && last.sequence <= point.sequence
+        })
     }
 
     pub(super) fn had_begun_at(&self, time_ms: i64) -> bool {
@@ -391,28 +405,35 @@ impl Catalog {
         copy.is_bare_root() || self.hidden.contains(&copy.name)
     }
 
-    /// Whether a root that no copy continues is newer than the copies with higher numbers, or was
-    /// when one of them began. Sequences count within a directory, and times between directories.
-    fn is_hidden(&self, root: &DatedCopy) -> bool {
-        let Some(first) = root.first.as_ref().filter(|_| root.is_root()) else {
+    /// Whether a copy that none continues is newer than the copies with higher numbers, or was when
+    /// one of them began. Sequences count within a directory, and times between directories.
+    fn is_hidden(&self, end: &DatedCopy) -> bool {
+        let Some(own) = end.first.as_ref().or(end.last_without_first.as_ref()) else {
             return false;
         };
         let mut links = self
             .first_headers()
             .filter_map(|other| other.previous.as_ref());
-        if links.any(|link| link.copy == root.name) {
+        if links.any(|link| link.copy == end.name) {
             return false;
         }
-        if self.is_known_branch(&root.name) {
-            return true;
-        }
-        let higher = self.copies.iter().filter(|copy| copy.number > root.number);
+        let higher = self.copies.iter().filter(|copy| copy.number > end.number);
         let mut higher = higher.filter_map(|copy| copy.first.as_ref());
-        let is_same_directory = |other: &&Header| other.directory_id == first.directory_id;
-        match higher.clone().rfind(is_same_directory) {
-            Some(newest) => newest.sequence < first.sequence,
-            None => higher.any(|other| other.time_ms < first.time_ms),
+        let is_same_directory = |other: &&Header| other.directory_id == own.directory_id;
+        // An old snapshot also writes lower sequences under higher numbers, but it does so later.
+        let is_older =
+            |other: &Header| other.sequence < own.sequence && other.time_ms <= own.time_ms;
+        if end.first.is_none() {
+            return higher.rfind(is_same_directory).is_some_and(is_older);
         }
+        if !end.is_root() {
+            return higher.filter(is_same_directory).any(is_older);
+        }
+        self.is_known_branch(&end.name)
+            || match higher.clone().rfind(is_same_directory) {
+                Some(newest) => newest.sequence < own.sequence,
+                None => higher.any(|other| other.time_ms < own.time_ms),
+            }
     }
 
     /// A directory has the changes of its own late point, but a restored one lacks them. A history
@@ -493,6 +514,7 @@ impl Catalog {
             // Deleting a copy from the middle of a history does not split it.
             Some(link) => {
                 Some(other.number) < number_in(&link.copy) && self.find(&link.copy).is_none()
+                    || other.number < copy.number && other.lacks_first_and_precedes(first)
             }
             None => false,
         }
@@ -586,11 +608,14 @@ impl Catalog {
         })
     }
 
-    /// Whether a copy is a bare root whose changes this directory has, and no part of a known fork.
+    /// Whether a copy is a bare root or lacks its point 0, this directory has its changes, and it is
+    /// no part of a known fork.
     fn is_abandoned_by(&self, identity: &Identity, name: &str) -> bool {
-        let root = self.find(name).filter(|copy| copy.is_bare_root());
-        root.and_then(|root| root.first.as_ref())
-            .is_some_and(|first| identity.wrote(first) && !identity.is_older_than(first))
+        let last = self.find(name).and_then(|copy| match &copy.first {
+            Some(first) => copy.is_bare_root().then_some(first),
+            None => copy.last_without_first.as_ref(),
+        });
+        last.is_some_and(|last| identity.wrote(last) && !identity.is_older_than(last))
             && !self.is_known_branch(name)
     }
 

@@ -41,6 +41,9 @@ pub(crate) fn restore(
         let newer = (!first.is_chosen)
             .then(|| Catalog::read(store))
             .transpose()?;
+        if let Some(newer) = &newer {
+            newer.confirm(store, &first.copy.name)?;
+        }
         let last = Download::new(store, newer.as_ref().unwrap_or(catalog), selection, target)?;
         if (&last.copy.name, last.copy.last()) != (&first.copy.name, first.copy.last()) {
             (snapshot, holes) = last.update(&mut stage, Some(snapshot))?;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, assert_fails, checkpoint, copy_name, last_time, upkeep};
-use crate::backup::continuous::Catalog;
 use crate::backup::continuous::identity::State;
 use crate::backup::continuous::snapshot::Snapshot;
 use crate::backup::continuous::upkeep::Keep;
+use crate::backup::continuous::{Catalog, Selection, point};
 
 /// Brokers whose stores have one copy, or the last of several. The third one was restored.
 fn sites_with_copies() -> [Site; 3] {
@@ -206,5 +206,67 @@ fn no_empty_listing_makes_an_inspection_delete_or_miss_anything() {
         if site.store.count_requests("LIST") <= index {
             break;
         }
+    }
+}
+
+/// Has the listing of the copies with this index, counted from now, leave out one of them.
+pub(super) fn omit_from_one_listing(site: &Site, index: usize, copy: u64) {
+    let mut listings = 0;
+    site.store.on_request(move |line| {
+        listings += usize::from(line == "LIST copies");
+        if line == "LIST copies" && listings == index + 1 {
+            Fate::Omits(copy)
+        } else {
+            Fate::Done
+        }
+    });
+}
+
+#[test]
+fn a_restore_does_not_go_back_if_its_second_listing_lacks_the_newest_copy() {
+    let [_, site, _] = sites_with_copies();
+    omit_from_one_listing(&site, 1, 4);
+    let result = Site::empty(&site.store).download(Selection::default(), false);
+    assert_fails(result, "does not list");
+}
+
+/// Runs `write` while the store seems empty, and then brings the earlier objects back.
+fn write_beside_history(site: &Site, write: impl FnOnce() -> String) -> String {
+    let kept = std::mem::take(&mut site.store.state().objects);
+    let name = write();
+    site.store.state().objects.extend(kept);
+    name
+}
+
+#[test]
+fn a_hidden_chain_of_copies_is_a_fork() {
+    let [_, site, _] = sites_with_copies();
+    // Copy 4 then names a deleted one, as after pruning.
+    site.back_up();
+    site.store.remove_all("copies/000003");
+    let name = write_beside_history(&site, || {
+        site.back_up();
+        site.ask("PUT orders later");
+        copy_name(&site.back_up())
+    });
+    assert_fails(site.restore(None, None), &name);
+    assert!(upkeep(&mut site.back_up(), Keep::Days(1)).contains("has forked"));
+}
+
+#[test]
+fn points_whose_first_is_below_a_mount_are_a_fork_until_the_next_copy() {
+    let [young, old, _] = sites_with_copies();
+    young.back_up();
+    for site in [young, old] {
+        let name = write_beside_history(&site, || {
+            let mut writer = site.back_up();
+            site.ask("PUT orders later");
+            writer.round(NOW).unwrap();
+            copy_name(&writer)
+        });
+        site.store.state().objects.remove(&point::key(&name, 0));
+        assert_fails(site.restore(None, None), &name);
+        assert_eq!(site.back_up().problem(), None);
+        site.assert_restorable();
     }
 }

@@ -20,6 +20,8 @@ pub(super) enum Fate {
     Delayed,
     /// A listing or GET finds nothing, and other requests fail, as below an empty mount point.
     Empty,
+    /// A listing leaves out the copy with this number.
+    Omits(u64),
 }
 
 type Hook = Box<dyn FnMut(&str) -> Fate + Send>;
@@ -144,7 +146,7 @@ impl ObjectStore for Memory {
         match fate {
             Fate::Done | Fate::Unconfirmed => state.insert(key, content),
             Fate::Delayed => state.delayed.push((key.to_owned(), content.to_vec())),
-            Fate::Refused | Fate::Denied | Fate::Full | Fate::Empty => {}
+            Fate::Refused | Fate::Denied | Fate::Full | Fate::Empty | Fate::Omits(_) => {}
         }
         respond(fate).map_err(|error| io::Error::new(error.kind(), format!("{key}: {error}")))
     }
@@ -180,10 +182,11 @@ impl ObjectStore for Memory {
         visit: &mut dyn FnMut(Object),
     ) -> io::Result<Vec<String>> {
         let mut state = self.state();
-        match state.request(format!("LIST {folder}")) {
+        let omitted = match state.request(format!("LIST {folder}")) {
             Fate::Empty => return Ok(Vec::new()),
-            fate => respond(fate)?,
-        }
+            Fate::Omits(number) => Some(format!("{number:06}-")),
+            fate => respond(fate).map(|()| None)?,
+        };
         let mut folders = Vec::new();
         for (key, &(ref content, stored_at)) in &state.objects {
             if let Some(name) = key.strip_prefix(&format!("{folder}/")) {
@@ -199,6 +202,7 @@ impl ObjectStore for Memory {
                 }
             }
         }
+        folders.retain(|name| omitted.as_ref().is_none_or(|it| !name.starts_with(it)));
         Ok(folders)
     }
 }

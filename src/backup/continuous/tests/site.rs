@@ -214,15 +214,20 @@ impl Site {
 
     fn restore_with(&self, selection: Selection<'_>, allow_damage: bool) -> io::Result<Self> {
         let site = Self::empty(&self.store);
+        let result = site.download(selection, allow_damage);
+        assert_eq!(site.data.exists(), result.is_ok());
+        result.map(|_| site)
+    }
+
+    /// Restores into this site. A failure after the first download leaves a partial restore.
+    pub(super) fn download(&self, selection: Selection<'_>, allow_damage: bool) -> io::Result<u64> {
         let target = Restore {
-            dir: &site.data,
+            dir: &self.data,
             allow_damage,
             is_at_startup: false,
             console: CONSOLE,
         };
-        let result = restore(&*self.store, &self.catalog(), selection, &target);
-        assert_eq!(site.data.exists(), result.is_ok());
-        result.map(|_| site)
+        restore(&*self.store, &self.catalog(), selection, &target)
     }
 
     #[track_caller]
