@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Mutex;
 
 use super::blocks::{self, PrefixSet, Sha256, unusable};
-use super::catalog::{Catalog, DatedCopy, Points};
+use super::catalog::{self, Catalog, DatedCopy, Points};
 use super::ledger::Needed;
 use super::parallel::{self, lock};
 use crate::backup::objects::ObjectStore;
@@ -23,6 +23,13 @@ pub(super) struct Listed<'a> {
 impl<'a> Listed<'a> {
     /// Oldest first.
     pub(super) fn all(store: &dyn ObjectStore, catalog: &'a Catalog) -> io::Result<Vec<Self>> {
+        // No link confirms a copy whose successor was deleted, so a second listing must.
+        let newest = catalog.copies.last().map(|copy| copy.number);
+        for name in catalog::names(store)? {
+            if catalog::number_in(&name) < newest {
+                catalog.confirm(store, &name)?;
+            }
+        }
         let list = |copy: &'a DatedCopy| copy.list(store).map(|points| Self { copy, points });
         catalog.copies.iter().map(list).collect()
     }

@@ -66,12 +66,16 @@ impl Reclaimer {
         let Outcome { names, room } = task.join()?;
         self.advice = Some(match &room {
             Ok(room) => room.advice(),
-            Err(error) => format!("Unused blocks are not deleted: {error}"),
+            Err(error) => not_deleted(error),
         });
         let garbage = room.map(|room| room.garbage).unwrap_or_default();
         self.searched = (garbage.len() < GARBAGE_MAX).then(|| (names, Instant::now()));
         Some(garbage)
     }
+}
+
+pub(super) fn not_deleted(error: &io::Error) -> String {
+    format!("Unused blocks are not deleted: {error}")
 }
 
 impl Room {
@@ -118,14 +122,18 @@ impl Search {
         self.check_newest(newest)?;
         let unused = Unused::list(store, newest)?;
         unused.spare(self.needed)?;
-        if !unused.is_empty() {
-            unused.spare_copies(&copies)?;
-        }
-        Ok(Room {
-            garbage: unused.hashes()?,
+        let mut room = Room {
+            garbage: Vec::new(),
             older_copies: older.iter().map(|old| old.copy.name.clone()).collect(),
             newest_copy: newest.copy.name.clone(),
-        })
+        };
+        if !unused.is_empty() {
+            // On a full store, a damaged older copy never expires.
+            let with_advice = |error| io::Error::other(format!("{error}. {}", room.advice()));
+            unused.spare_copies(&copies).map_err(with_advice)?;
+        }
+        room.garbage = unused.hashes()?;
+        Ok(room)
     }
 
     /// Fails unless the newest copy is this directory's, and can stand in for all others.

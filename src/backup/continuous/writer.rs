@@ -19,7 +19,7 @@ use super::identity::{Identity, State};
 use super::manifest::Manifest;
 use super::parallel::REQUESTS;
 use super::point::{self, Header};
-use super::reclaim::{Reclaimer, Search};
+use super::reclaim::{self, Reclaimer, Search};
 use super::snapshot::{Limit, Snapshot};
 use super::upgrade::OldPoint;
 use super::upkeep::{DAMAGED, Findings, Inspection, Keep};
@@ -533,6 +533,8 @@ impl Writer {
             self.note_lost(blocks);
         }
         if self.fork.is_some() {
+            // A running search may have begun before the fork.
+            self.copy.reclaimer = Reclaimer::default();
             self.copy.garbage.clear();
         }
         if let Some(pruned) = findings.pruned {
@@ -544,10 +546,9 @@ impl Writer {
     /// After a failed round, looks in the background for unused blocks for [`Self::sweep`].
     pub(super) fn start_reclaiming(&mut self) {
         let copy = &mut self.copy;
-        let is_in_doubt = self.has_diverged
-            || self.fork.is_some()
-            || self.tracker.damage.is_some()
-            || copy.has_lost_objects;
+        // The search looks for a fork itself, because the operator may have ended the known one.
+        let is_in_doubt =
+            self.has_diverged || self.tracker.damage.is_some() || copy.has_lost_objects;
         if is_in_doubt || copy.reclaimer.is_running() || !copy.garbage.is_empty() {
             return;
         }
@@ -570,8 +571,7 @@ impl Writer {
     /// found unused blocks.
     pub(super) fn collect_reclaimed(&mut self, waits: bool) -> bool {
         let found = self.copy.reclaimer.collect(waits);
-        let Some(garbage) = found.filter(|garbage| !garbage.is_empty() && self.fork.is_none())
-        else {
+        let Some(garbage) = found.filter(|garbage| !garbage.is_empty()) else {
             return false;
         };
         // This may replace what pruning has found.
@@ -597,6 +597,7 @@ impl Writer {
         if let Err(error) = self.uploader.delete(batch) {
             copy.garbage.clear();
             copy.is_pruned = false;
+            copy.reclaimer.advice = Some(reclaim::not_deleted(&error));
             self.prune_error = Some(error);
         }
         if copy.garbage.is_empty() {

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use super::files::job;
-use super::listings::empty_one_listing;
+use super::listings::{empty_one_listing, omit_from_one_listing};
 use super::memory::Fate;
 use super::site::{NOW, Site, assert_fails, checkpoint, copy_name, last_time, reclaim, wait_until};
 use crate::backup::continuous::blocks::Block;
@@ -175,4 +175,27 @@ fn a_deleted_block_is_uploaded_again() {
     uploader.delete(vec![block.hash]).unwrap();
     uploader.put(b"content").unwrap();
     assert_eq!(block.read(&*site.store).unwrap(), b"content");
+}
+
+#[test]
+fn a_short_listing_deletes_no_blocks_of_a_copy_whose_successor_is_gone() {
+    let (site, _) = with_three_copies();
+    site.store.remove_all("copies/000002");
+    let first = site.catalog().names().next().unwrap().to_owned();
+    let mut writer = site.writer().unwrap();
+    // The first listing only decides whether a search is due.
+    omit_from_one_listing(&site, 1, 1);
+    reclaim(&mut writer);
+    assert_eq!(site.store.count_requests("DELETE"), 0);
+    site.restore(Some(&first), None).unwrap();
+}
+
+#[test]
+fn a_fork_that_the_operator_has_ended_no_longer_keeps_a_store_full() {
+    let (site, mut writer) = with_three_copies();
+    writer.fork = Some("the history has forked".to_owned());
+    site.store.remove_all("copies/000001");
+    reclaim(&mut writer);
+    assert!(site.store.count_requests("DELETE blocks") > 0);
+    site.assert_restorable();
 }
