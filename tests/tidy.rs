@@ -58,7 +58,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("registry", &["api", "auth", "broker", "format", "fs", "json", "record", "schema"]),
     ("session", &["addr", "api", "auth", "broker", "clock", "entropy", "format", "fs", "json", "outbox", "page", "protocol", "record", "registry", "schema", "search", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
-    ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
+    ("client", &["addr", "api", "auth", "entropy", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("kafka_client", &["addr", "api", "auth", "client", "protocol"]),
     ("mirror", &["api", "auth", "broker", "format", "kafka_client", "protocol", "record"]),
     ("testing", &["addr", "api", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),

@@ -176,6 +176,7 @@ fn a_distant_follower_is_sent_more_and_still_commits_in_small_steps() {
         acks.push(next_request(&requests, "ACK 0 ").parse::<i64>().unwrap());
     }
     interrupt(child);
+    let (window, _) = window.split_once(' ').unwrap();
     assert!(window.parse::<u32>().unwrap() >= 10_000, "{window}");
     assert!(acks.windows(2).all(|it| it[1] - it[0] <= 500), "{acks:?}");
 }
@@ -189,7 +190,7 @@ fn a_distant_follower_with_a_timeout_keeps_a_window_that_no_join_pauses() {
     let child = spawn_at(&address, &consume);
     let options = next_request(&requests, "CONSUME g t ");
     interrupt(child);
-    assert!(options.ends_with(" max_inflight=1000"), "{options}");
+    assert!(options.contains(" max_inflight=1000 "), "{options}");
 }
 
 #[test]

@@ -171,6 +171,7 @@ fn twice_lost(replaced: usize) -> String {
                     let times = lost.load(Ordering::SeqCst);
                     let answer = match line.split(' ').next() {
                         Some("OFFSETS") => "OK 1\n0\t0\t4\n".to_owned(),
+                        Some("HELP") => "OK 0\n".to_owned(),
                         Some("CONSUME") => {
                             let record = |n| {
                                 let new = if times == 2 && n >= replaced {
@@ -229,5 +230,87 @@ fn produce_names_the_lines_that_it_sent_again() {
         let ended = ended(child);
         assert!(ended.code == 0 && ended.err.contains(words), "{ended:?}");
         assert_eq!(run(&broker, &["consume", "t"]).good(), "1\n2\n");
+    }
+}
+
+/// The address of a proxy that ends a client's connection at the first response that begins with
+/// `line`, and keeps the connection to the broker open.
+fn half_open_at(line: &'static str, to: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let (to, is_done) = (to.to_owned(), Arc::new(AtomicBool::new(false)));
+    thread::spawn(move || {
+        for client in listener.incoming() {
+            let (mut client, broker) = (client.unwrap(), TcpStream::connect(&to).unwrap());
+            let (mut from, mut onward) = (client.try_clone().unwrap(), broker.try_clone().unwrap());
+            thread::spawn(move || std::io::copy(&mut from, &mut onward));
+            let is_done = Arc::clone(&is_done);
+            thread::spawn(move || {
+                for response in BufReader::new(broker).lines().map_while(Result::ok) {
+                    let response = response + "\n";
+                    if response.starts_with(line) && !is_done.swap(true, Ordering::SeqCst) {
+                        let _ = client.shutdown(Shutdown::Both);
+                    }
+                    let _ = client.write_all(response.as_bytes());
+                }
+            });
+        }
+    });
+    address
+}
+
+fn with_a_record_in_four_partitions() -> Broker {
+    let broker = Broker::start();
+    run(&broker, &["topics", "create", "t", "-p", "4"]).good();
+    for target in ["t/0", "t/1", "t/2", "t/3"] {
+        run_with_input(&broker, &["produce", target], b"x\n").good();
+    }
+    broker
+}
+
+#[test]
+fn an_export_is_complete_though_its_lost_connection_stays_open_at_the_broker() {
+    let broker = with_a_record_in_four_partitions();
+    let proxy = half_open_at("# assigned", broker.addr());
+    let export = ended(spawn_at(&proxy, &["consume", "t", "-g", "g"]));
+    assert_eq!((export.code, export.text()), (0, "x\n".repeat(4)));
+}
+
+#[test]
+fn a_join_whose_response_was_lost_leaves_no_member_behind() {
+    let broker = with_a_record_in_four_partitions();
+    let proxy = half_open_at("OK\n", broker.addr());
+    let follow = ["consume", "t", "-g", "g", "--follow", "--count", "4"];
+    assert_eq!(ended(spawn_at(&proxy, &follow)).text(), "x\n".repeat(4));
+}
+
+#[test]
+fn a_consumer_replaces_its_former_connection_and_no_other_member() {
+    let broker = Broker::start();
+    run(&broker, &["shell", "CREATE t partitions=2"]).good();
+    let line = |from: &mut BufReader<TcpStream>| from.lines().next().unwrap().unwrap();
+    let consume = |options: &str, assigned: &str| {
+        let mut stream = TcpStream::connect(broker.addr()).unwrap();
+        stream.set_read_timeout(Some(crate::PATIENCE)).unwrap();
+        writeln!(stream, "CONSUME {options}").unwrap();
+        let mut reader = BufReader::new(stream);
+        assert_eq!(line(&mut reader), "OK");
+        assert_eq!(line(&mut reader), format!("# assigned {assigned}"));
+        reader
+    };
+    let mut other = consume("g t token=1", "0,1");
+    let mut former = consume("g t token=2", "1");
+    assert_eq!(line(&mut other), "# assigned 0");
+    let mut elsewhere = consume("h t token=2", "0,1");
+    run(&broker, &["shell", "PUT t/1 x"]).good();
+    let record = line(&mut former);
+    assert_eq!(line(&mut elsewhere), record);
+
+    let mut again = consume("g t token=2", "1");
+    assert_eq!(line(&mut again), record);
+    assert!(line(&mut former).starts_with("ERR NOT_ASSIGNED"));
+    for unaffected in [&mut other, &mut elsewhere] {
+        writeln!(unaffected.get_mut(), "PING").unwrap();
+        assert_eq!(line(unaffected), "OK PONG");
     }
 }

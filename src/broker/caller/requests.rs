@@ -39,6 +39,12 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
+    /// Sets the token of the connection's next CONSUME, which replaces a member with the same one.
+    pub(crate) fn set_token(&mut self, token: Option<u64>) {
+        let connection = self.connection();
+        self.own_state().groups.set_token(connection, token);
+    }
+
     /// An operator's commit, which the diagnosis does not take for a consumer's. `group` is escaped, as in a request.
     pub(crate) fn reset(
         &mut self,

@@ -54,17 +54,38 @@ impl<F: Fs> Coordinator<'_, F> {
             .waiters
             .park(connection, Wait::Consume(Vec::new()), None);
         self.groups.drop_empty_metadata(consume.group);
+        let is_replacement = self.remove_former_connection(subscription, connection);
         self.groups.join(connection, subscription, consume);
         if let Some(member) = self.groups.member_mut(connection) {
             member.isolation = reader.isolation;
         }
-        if self.groups.start_drain(subscription, connection, now.mono) {
+        // A replacement takes no partition from a live member, so it has no ACKs to wait for.
+        if !is_replacement && self.groups.start_drain(subscription, connection, now.mono) {
             self.renew_deadline(connection);
         } else {
             self.rebalance(subscription, JOINED);
         }
         self.store.waiters.wake_one(connection);
         Ok(Outcome::Streaming(Response::Consuming))
+    }
+
+    /// Removes the member that a joining consumer was before it reconnected, and returns whether
+    /// there was one. A proxy can keep that connection open long after the consumer has lost it.
+    /// The caller rebalances.
+    fn remove_former_connection(
+        &mut self,
+        subscription: SubscriptionId,
+        connection: ConnectionId,
+    ) -> bool {
+        let Some(former) = self.groups.former_connection(subscription, connection) else {
+            return false;
+        };
+        let error = not_assigned("the CONSUME ended: another connection joined with its token");
+        self.store.waiters.end_one(former, error);
+        self.groups
+            .leave(former, Leave::Reconnected, self.store.turn);
+        self.groups.give_up(former, self.store.turn);
+        true
     }
 
     /// Takes a consumer out of its group, if it is in one.

@@ -13,6 +13,7 @@ pub(in crate::broker) enum LeaveReason {
     LastHeartbeat,
     ConsumeEnded,
     Disconnected,
+    Reconnected,
     Replaced,
     StaticLeave,
     SessionTimeout,
@@ -30,7 +31,11 @@ impl LeaveReason {
     pub(in crate::broker) fn is_voluntary(&self) -> bool {
         matches!(
             self,
-            Self::LeaveGroup | Self::LastHeartbeat | Self::ConsumeEnded | Self::Disconnected
+            Self::LeaveGroup
+                | Self::LastHeartbeat
+                | Self::ConsumeEnded
+                | Self::Disconnected
+                | Self::Reconnected
         )
     }
 }
@@ -42,6 +47,7 @@ impl fmt::Display for LeaveReason {
             Self::LastHeartbeat => "it sent its last heartbeat",
             Self::ConsumeEnded => "its CONSUME ended",
             Self::Disconnected => "its connection closed",
+            Self::Reconnected => "it joined again on a new connection",
             Self::Replaced => "a new member has its instance id",
             Self::StaticLeave => "it is static, and keeps its partitions for the session timeout",
             Self::SessionTimeout => "its session timed out",

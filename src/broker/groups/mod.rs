@@ -130,6 +130,8 @@ pub(super) enum Leave {
     Gone,
     /// It acknowledged nothing in time, with the same effect.
     TimedOut,
+    /// The same consumer has joined on another connection, with the same effect.
+    Reconnected,
 }
 
 /// The groups and offsets that the current request deletes. Empty between requests.
@@ -155,6 +157,8 @@ pub(super) struct Groups {
     underway: BTreeMap<(ConnectionId, ConsumeId, u32), Underway>,
     /// The names of connections that consume or may begin to.
     names: HashMap<ConnectionId, Box<str>>,
+    /// `token=` of each connection's last CONSUME.
+    tokens: HashMap<ConnectionId, u64>,
     /// The committed offsets of all groups, with members or without.
     pub(super) committed: Committed,
     /// Kafka groups whose members assign the partitions.
@@ -223,6 +227,9 @@ impl Groups {
     pub(super) fn forget_name(&mut self, connection: ConnectionId) {
         if !self.names.is_empty() {
             self.names.remove(&connection);
+        }
+        if !self.tokens.is_empty() {
+            self.tokens.remove(&connection);
         }
     }
 

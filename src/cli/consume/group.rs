@@ -77,9 +77,10 @@ impl Run<'_> {
             options.max_inflight = read_ahead.max_inflight;
         }
         let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
-        let topic = self.topic;
+        // All attempts share the token, because one whose response was lost has joined.
+        let (topic, token) = (self.topic, Consumer::random_token()?);
         let mut consumer =
-            self.asked(|| Consumer::in_group_at(endpoint.clone(), name, topic, options))?;
+            self.asked(|| Consumer::in_group_as(endpoint.clone(), name, topic, options, token))?;
         if read_ahead.is_some() {
             consumer.read_ahead();
         }
@@ -187,8 +188,9 @@ impl Member<'_, '_> {
     fn consume(mut self) -> Result<(), Stop> {
         loop {
             let records = match self.consumer.poll(self.run.wait()) {
-                // The response to a commit that did not wait. The next poll joins again.
-                Err(error) if self.read_ahead.is_some() && is_moved(&error) => None,
+                // The response to a commit that did not wait, or the delayed join of an earlier
+                // connection has replaced this one. The next poll joins again.
+                Err(error) if is_moved(&error) => None,
                 // As long as a commit is to be tried again, the broker is not back.
                 records => self.run.received(records, self.run.printed.is_empty())?,
             };

@@ -41,6 +41,8 @@ pub(super) struct Member {
     group: String,
     pub(super) topic: Arc<str>,
     options: GroupOptions,
+    /// Identifies this consumer across its connections.
+    token: u64,
     /// `None` after it was lost.
     connection: Option<Connection>,
     /// `None` until the broker said which, on this connection.
@@ -69,12 +71,14 @@ impl Member {
         group: &str,
         topic: &str,
         options: GroupOptions,
+        token: u64,
     ) -> Result<Self, Error> {
         let mut member = Self {
             endpoint,
             group: group.to_owned(),
             topic: Arc::from(topic),
             options,
+            token,
             connection: None,
             assigned: None,
             given: Last::new(),
@@ -111,6 +115,10 @@ impl Member {
             rest += &wait.max(1).to_string();
         }
         rest += self.endpoint.isolation_option();
+        if takes_token(&mut connection)? {
+            rest += " token=";
+            rest += &self.token.to_string();
+        }
         connection.ask(group_line("CONSUME", &self.group, &rest))?;
         self.connection = Some(connection);
         // Of what was not acknowledged, another may have it by now; it comes again.
@@ -420,6 +428,14 @@ impl Member {
         }
         Ok(true)
     }
+}
+
+/// Whether the broker's CONSUME has `token=`. Trying it would save a round trip, but an older
+/// broker reports each refused request to its operator.
+fn takes_token(connection: &mut Connection) -> Result<bool, Error> {
+    let has_option = |line: &Vec<u8>| String::from_utf8_lossy(line).contains("[token=");
+    let help = connection.list("HELP CONSUME", |fields| Some(fields.iter().any(has_option)))?;
+    Ok(help.contains(&true))
 }
 
 /// What arrived during one poll or commit.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::api::{OffsetSpec, StartAt};
 use crate::client::Endpoint;
+use crate::entropy;
 
 pub use records::{Fetched, Records};
 
@@ -178,10 +179,31 @@ impl Consumer {
         topic: &str,
         options: GroupOptions,
     ) -> Result<Self, Error> {
+        Self::in_group_as(endpoint, group, topic, options, Self::random_token()?)
+    }
+
+    /// As [`Self::in_group_at`]. It replaces the member that an earlier attempt with the same
+    /// token may have left in the group.
+    pub(crate) fn in_group_as(
+        endpoint: Endpoint,
+        group: &str,
+        topic: &str,
+        options: GroupOptions,
+        token: u64,
+    ) -> Result<Self, Error> {
         let (group, topic) = (group_name(group)?, topic_word(topic)?);
+        let member = Member::join(endpoint, group, topic, options, token)?;
         Ok(Self {
-            source: Source::Group(Box::new(Member::join(endpoint, group, topic, options)?)),
+            source: Source::Group(Box::new(member)),
         })
+    }
+
+    /// A value for `token=` of CONSUME.
+    pub(crate) fn random_token() -> Result<u64, Error> {
+        let mut bytes = [0; 8];
+        entropy::fill(&mut bytes)
+            .map_err(|error| Error::Usage(format!("no random numbers: {error}")))?;
+        Ok(u64::from_le_bytes(bytes).max(1))
     }
 
     fn chosen(&mut self) -> Result<&mut Assigned, Error> {

@@ -74,6 +74,8 @@ pub(super) struct Remember {
     pub(super) is_reset: bool,
     /// `incarnation=` of a FETCH.
     pub(super) incarnation: Option<std::num::NonZeroU64>,
+    /// `token=` of a CONSUME.
+    pub(super) token: Option<std::num::NonZeroU64>,
 }
 
 fn tsv(partition: Option<u32>, stored: &StoredRecord<'_>, out: &mut Vec<u8>) {

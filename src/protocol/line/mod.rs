@@ -467,6 +467,11 @@ impl LineCodec {
         self.remember.incarnation.map(u64::from)
     }
 
+    /// `token=` of the last CONSUME.
+    pub(crate) fn token(&self) -> Option<u64> {
+        self.remember.token.map(u64::from)
+    }
+
     /// The size of the request at the front of the input, if its line has announced a payload.
     pub(crate) fn declared_bytes(&self) -> Option<usize> {
         (self.needed > self.scanned + 1).then_some(self.needed)

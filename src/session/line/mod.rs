@@ -423,6 +423,9 @@ fn ask<F: Fs>(
     context
         .caller
         .set_isolation(context.client.codec.isolation());
+    if matches!(request, Request::Consume(_)) {
+        context.caller.set_token(context.client.codec.token());
+    }
     context.caller.note_text_read(request);
     let start = matches!(request, Request::Explain(..)).then(|| stopwatch(context.clock));
     let outcome = match *request {

@@ -38,6 +38,24 @@ impl Groups {
         Err(CONSUME_PARTITIONS.refuse(ErrorCode::BadArgument))
     }
 
+    pub(in crate::broker) fn set_token(&mut self, connection: ConnectionId, token: Option<u64>) {
+        match token {
+            Some(token) => self.tokens.insert(connection, token),
+            None => self.tokens.remove(&connection),
+        };
+    }
+
+    /// The member of a subscription that has the same token as a connection that is about to join.
+    pub(in crate::broker) fn former_connection(
+        &self,
+        id: SubscriptionId,
+        connection: ConnectionId,
+    ) -> Option<ConnectionId> {
+        let token = self.tokens.get(&connection)?;
+        let mut members = self.get(id)?.members.iter().copied();
+        members.find(|other| *other != connection && self.tokens.get(other) == Some(token))
+    }
+
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.
     pub(in crate::broker) fn join(
         &mut self,
@@ -90,6 +108,7 @@ impl Groups {
             Leave::Stopped => LeaveReason::ConsumeEnded,
             Leave::Gone => LeaveReason::Disconnected,
             Leave::TimedOut => LeaveReason::AckTimeout,
+            Leave::Reconnected => LeaveReason::Reconnected,
         };
         self.events
             .left(&subscription.group, &member.name, member.host(), reason);

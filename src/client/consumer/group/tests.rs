@@ -15,12 +15,14 @@ fn joined() -> (Member, UnixStream) {
     let broker = thread::spawn(move || {
         let mut stream = listener.accept().unwrap().0;
         let mut reader = BufReader::new(stream.try_clone().unwrap());
-        reader.read_line(&mut String::new()).unwrap();
-        stream.write_all(b"OK\n# assigned 0,1\n").unwrap();
+        for response in ["OK 0\n", "OK\n# assigned 0,1\n"] {
+            reader.read_line(&mut String::new()).unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
+        }
         stream
     });
     let address = format!("unix:{}", path.display()).parse().unwrap();
-    let member = Member::join(address, "g", "t", GroupOptions::default()).unwrap();
+    let member = Member::join(address, "g", "t", GroupOptions::default(), 7).unwrap();
     (member, broker.join().unwrap())
 }
 
@@ -96,4 +98,29 @@ fn records_that_were_read_ahead_come_in_small_polls_unless_their_partition_moved
         );
     }
     assert_eq!(member.owed, [(0, 500), (0, 1000), (0, 1200)]);
+}
+
+#[test]
+fn the_token_is_sent_only_to_a_broker_that_knows_it() {
+    for (help, ending) in [
+        ("OK 1\nCONSUME <group> <topic> [token=<n>]", "=1000 token=7"),
+        ("OK 1\nCONSUME <group> <topic> [ack_wait=<ms>]", "=1000"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("s");
+        let listener = UnixListener::bind(&path).unwrap();
+        let broker = thread::spawn(move || {
+            let mut stream = listener.accept().unwrap().0;
+            let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
+            [help, "OK"].map(|response| {
+                let request = lines.next().unwrap().unwrap();
+                writeln!(stream, "{response}").unwrap();
+                request
+            })
+        });
+        let address = format!("unix:{}", path.display()).parse().unwrap();
+        Member::join(address, "g", "t", GroupOptions::default(), 7).unwrap();
+        let [_, consume] = broker.join().unwrap();
+        assert!(consume.ends_with(ending), "{consume}");
+    }
 }

@@ -34,6 +34,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             "max_inflight" => max_inflight = Some(inflight(value)?),
             "isolation" => remember.isolation = isolation(value)?,
             "as" => remember.form = form(value)?,
+            "token" => remember.token = Some(number("token", value, 1)?),
             _ => ack_wait = Some(Duration::from_millis(number("ack_wait", value, 1)?)),
         }
     }
