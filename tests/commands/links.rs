@@ -18,6 +18,16 @@ const LATENCY: Duration = Duration::from_millis(5);
 /// Starts a relay with latency, and returns its address and the lines that clients send.
 /// From a connection's first request with `verb` on, it forwards nothing until `count` of them came.
 fn relay(broker: &Broker, verb: &'static str, count: usize) -> (String, Receiver<String>) {
+    editing_relay(broker, verb, count, |line| line)
+}
+
+/// As [`relay`], but the broker gets each line as `edit` returns it.
+fn editing_relay(
+    broker: &Broker,
+    verb: &'static str,
+    count: usize,
+    edit: fn(Vec<u8>) -> Vec<u8>,
+) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (target, (sender, requests)) = (broker.addr().to_owned(), channel());
@@ -35,7 +45,7 @@ fn relay(broker: &Broker, verb: &'static str, count: usize) -> (String, Receiver
                 for line in BufReader::new(client).split(b'\n').map_while(Result::ok) {
                     let _ = sender.send(String::from_utf8_lossy(&line).into_owned());
                     seen += usize::from(line.starts_with(verb.as_bytes()));
-                    held.extend(line);
+                    held.extend(edit(line));
                     held.push(b'\n');
                     if seen == 0 || seen >= count {
                         thread::sleep(LATENCY);
@@ -201,6 +211,11 @@ fn the_wait_of_a_join_does_not_count_toward_the_timeout() {
     hung.write_all(b"CONSUME g t from=earliest max_inflight=5000\n")
         .unwrap();
     assert_eq!(BufReader::new(&hung).lines().take(2000).count(), 2000);
+    // With this window, the join waits as every join does at a broker of 0.9.0.
+    let (address, _requests) = editing_relay(&broker, "ACK ", 1, |line| {
+        let line = String::from_utf8(line).unwrap();
+        line.replace("=10000000 ", "=5000 ").into_bytes()
+    });
     let consume = ["consume", "t", "-g", "g", "--count", "1", "--timeout", "3s"];
-    assert_eq!(run(&broker, &consume).good(), "v\n");
+    assert_eq!(ended(spawn_at(&address, &consume)).good(), "v\n");
 }

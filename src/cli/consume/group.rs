@@ -197,7 +197,7 @@ impl Member<'_, '_> {
             let count = records.as_ref().map_or(0, Records::len);
             let is_idle = records.as_ref().is_some_and(Records::is_empty);
             if is_idle && !self.consumer.is_placed() {
-                // A join can wait for other members, which does not count toward --timeout.
+                // A broker of 0.9.0 lets every join wait, which does not count toward --timeout.
                 self.run.heard = Instant::now();
             } else if is_idle {
                 self.run.check_patience()?;

@@ -2,7 +2,8 @@
 //!
 //! The ACKs that are in transit when a partition moves are refused, and its new owner repeats their
 //! records. So a member with a large window is sent nothing until it has caught up, and the
-//! rebalance follows then. Clients see only a join that takes longer.
+//! rebalance follows then. Clients see only a join that takes longer. Only a member that reads
+//! ahead itself waits, because other consumers may count that time toward a timeout.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ impl Groups {
         members.any(Member::is_far_ahead)
     }
 
-    /// Makes a new member wait if another is far ahead. Returns whether it waits.
+    /// Makes a new member that reads ahead wait if another is far ahead. Returns whether it waits.
     pub(in crate::broker) fn start_drain(
         &mut self,
         id: SubscriptionId,
@@ -30,6 +31,7 @@ impl Groups {
         if self.has_member_far_ahead(id)
             && let Some(subscription) = self.subscriptions.get_mut(id.0)
             && let Some(member) = self.members.get_mut(&connection)
+            && member.reads_ahead()
         {
             member.joins_by = Some(*subscription.drain_until.get_or_insert(mono + DRAIN_MAX));
             return true;

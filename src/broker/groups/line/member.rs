@@ -256,12 +256,16 @@ impl Member {
         })
     }
 
-    /// Whether a drain pauses it. A join takes no member's only partition, a pause must not make
+    /// Whether it has asked for a large window, and can take part in a drain. A pause must not make
     /// `ack_wait` expire, and the largest window is for records that may never be acknowledged.
-    pub(in crate::broker) fn is_drainable(&self) -> bool {
+    pub(super) fn reads_ahead(&self) -> bool {
         let can_wait = self.ack == AckMode::Manual && self.ack_wait.is_none();
-        let reads_ahead = (REPEATS_MAX + 1..INFLIGHT_MAX).contains(&self.max_inflight);
-        can_wait && reads_ahead && self.held.len() > 1
+        can_wait && (REPEATS_MAX + 1..INFLIGHT_MAX).contains(&self.max_inflight)
+    }
+
+    /// Whether a drain pauses it. A join takes no member's only partition.
+    pub(in crate::broker) fn is_drainable(&self) -> bool {
+        self.reads_ahead() && self.held.len() > 1
     }
 
     /// Whether a join waits for its ACKs.

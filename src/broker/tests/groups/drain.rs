@@ -7,8 +7,12 @@ const AHEAD: Consume<'_> = Consume {
     ..CONSUME
 };
 
-/// ALICE was sent 800 records of each of two partitions, and BOB has joined.
 fn joined(alice: Consume<'_>) -> Rig {
+    joined_by(alice, AHEAD)
+}
+
+/// ALICE was sent 800 records of each of two partitions, and BOB has joined.
+fn joined_by(alice: Consume<'_>, bob: Consume<'_>) -> Rig {
     let mut rig = Rig::new(FsyncPolicy::Never);
     rig.create("t", 2, &[]);
     for _ in 0..800 {
@@ -17,7 +21,7 @@ fn joined(alice: Consume<'_>) -> Rig {
     }
     rig.handle(ALICE, &Request::Consume(alice));
     assert!(given(&mut rig, ALICE).len() >= 1000);
-    consume(&mut rig, BOB);
+    rig.handle(BOB, &Request::Consume(bob));
     rig
 }
 
@@ -55,7 +59,7 @@ fn a_hung_consumer_delays_a_join_by_five_seconds() {
 fn a_drain_ends_when_either_consumer_leaves() {
     let mut rig = joined(AHEAD);
     rig.broker.forget(ALICE);
-    assert_eq!(given(&mut rig, BOB).len(), 1000);
+    assert_eq!(given(&mut rig, BOB).len(), 1600);
 
     let mut rig = joined(AHEAD);
     rig.put("t/0", "x");
@@ -65,13 +69,15 @@ fn a_drain_ends_when_either_consumer_leaves() {
 }
 
 #[test]
-fn a_join_waits_for_no_consumer_with_the_default_or_largest_window_or_ack_wait() {
+fn a_join_does_not_wait_if_either_has_the_default_or_largest_window_or_ack_wait() {
     let ack_wait = Some(Duration::from_secs(1));
     let unlimited = Consume {
         max_inflight: crate::api::INFLIGHT_MAX,
         ..AHEAD
     };
-    for alice in [CONSUME, unlimited, Consume { ack_wait, ..AHEAD }] {
-        assert_eq!(given(&mut joined(alice), BOB), (0..800).collect::<Vec<_>>());
+    for other in [CONSUME, unlimited, Consume { ack_wait, ..AHEAD }] {
+        for mut rig in [joined_by(other, AHEAD), joined_by(AHEAD, other)] {
+            assert_eq!(given(&mut rig, BOB), (0..800).collect::<Vec<_>>());
+        }
     }
 }
