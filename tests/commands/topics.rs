@@ -1,8 +1,11 @@
 //! topics.
 
+use std::collections::HashMap;
+use std::process::Command;
+
 use mini_broker::testing::Broker;
 
-use crate::{run, run_with_input};
+use crate::{BINARY, run, run_with_input};
 
 #[test]
 fn topics_are_created_altered_described_listed_and_deleted() {
@@ -276,4 +279,58 @@ fn create_and_alter_say_that_a_codec_has_no_effect() {
         &["topics", "alter", "t", "-c", "compression.type=producer"],
     )
     .good();
+}
+
+#[test]
+fn after_added_partitions_no_copy_is_advised_and_the_guides_recipe_keeps_each_last_value() {
+    let broker = Broker::start();
+    let write = |age_ms: u128, value: fn(u32) -> Option<&'static str>| {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+        let timestamp = u64::try_from(now - age_ms).unwrap();
+        let record = |key: u32| {
+            serde_json::json!({"key": key.to_string(), "value": value(key), "timestamp": timestamp})
+                .to_string()
+                + "\n"
+        };
+        let lines: String = (0..200).map(record).collect();
+        run_with_input(&broker, &["produce", "stock", "--json"], lines.as_bytes()).good();
+    };
+    let newest = |key: u32| key.is_multiple_of(2).then_some("new");
+    let compact = "cleanup.policy=compact";
+    run(
+        &broker,
+        &["topics", "create", "stock", "-p", "3", "-c", compact],
+    )
+    .good();
+    write(60_000, |_| Some("old"));
+    assert_eq!(
+        run(&broker, &["topics", "alter", "stock", "--partitions", "4"]).code,
+        0
+    );
+    write(0, newest);
+    let answer = run(&broker, &["explain", "stock"]).text();
+    assert!(
+        answer.contains("were added") && !answer.contains("copy"),
+        "{answer}"
+    );
+
+    let guide = include_str!("../../docs/guides/topics.md");
+    let (_, section) = guide.split_once("### If keys have already moved").unwrap();
+    let lines = section.lines().take_while(|line| !line.starts_with('#'));
+    let recipe: Vec<_> = lines.filter(|line| line.starts_with("    ")).collect();
+    let script = recipe.join("\n").replace("mini-broker ", "\"$0\" ");
+    let directory = tempfile::tempdir().unwrap();
+    let output = Command::new("sh")
+        .args(["-ec", &script, BINARY])
+        .env("MINI_BROKER_CONNECT", broker.addr())
+        .current_dir(&directory)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let copy = run(&broker, &["consume", "stock-2", "--format", "%k %s\\n"]).good();
+    let last: HashMap<_, _> = copy.lines().filter_map(|it| it.split_once(' ')).collect();
+    for key in 0..200_u32 {
+        assert_eq!(last[&*key.to_string()], newest(key).unwrap_or(""), "{key}");
+    }
 }

@@ -20,7 +20,8 @@ const EARLIER_PARTITIONS_MAX: u32 = 1024;
 
 pub(super) const HOT_KEY_ADVICE: &str = "More consumers or partitions do not help, because one key goes to one partition, and so to one member of a group. Choose a key with more values, add a suffix to this key if its order does not matter, or make its processing faster.";
 const PARTITIONER_ADVICE: &str = "Use one partitioner that hashes the key in all producers; a change moves keys, so let consumers catch up first. In librdkafka, partitioner=murmur2_random matches Java.";
-const GROWTH_ADVICE: &str = "Existing records do not move. Let consumers finish the older records first, or copy the topic into a new one.";
+const GROWTH_ADVICE: &str =
+    "Existing records do not move. Let consumers finish the older records first.";
 
 pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
     let mut found = if case.topic.partition_count() == 1 {
