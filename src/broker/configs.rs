@@ -23,7 +23,7 @@ use crate::storage::{CleanupPolicy, LogConfig, LogSettings, TimestampType};
 
 pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
 pub(super) use defaults::{GroupDefaults, GroupOverrides, set_group_config};
-pub(crate) use inherited::{Difference, Startup, omitted_flag};
+pub(crate) use inherited::{Difference, Lowered, Startup, omitted_flag};
 use keys::Key;
 pub(crate) use schema_rules::SchemaRules;
 #[cfg(feature = "schemas")]

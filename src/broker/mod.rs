@@ -35,6 +35,7 @@ mod last_backup;
 mod leader_epochs;
 mod limits;
 mod log_allowance;
+mod lowered_limits;
 mod pace;
 mod partition;
 mod partitioner;

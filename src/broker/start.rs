@@ -151,6 +151,7 @@ impl<F: Fs> Broker<F> {
         broker.store.plan_snapshots();
         broker.finish_restore(clock.now())?;
         broker.find_abandoned_groups(clock.mono());
+        broker.store.announce_lowered_limits(clock.now());
         Ok(broker)
     }
 

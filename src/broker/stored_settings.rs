@@ -2,6 +2,7 @@
 //! A setting that a start omits keeps its data for a day.
 
 use super::configs::{Difference, InForce, Overrides, Startup, omitted_flag};
+use super::lowered_limits::LoweredLimits;
 use super::store::Store;
 use crate::api::Now;
 use crate::fs::Fs;
@@ -30,6 +31,7 @@ pub(super) struct SettingsState {
     omitted: Vec<Omitted>,
     /// The broker's defaults with the omitted settings, if there are any.
     deletion_defaults: Option<Overrides>,
+    pub(super) lowered: LoweredLimits,
 }
 
 impl SettingsState {
@@ -75,7 +77,10 @@ impl<F: Fs> Store<F> {
         if let Some(stored) = &self.stored_settings.on_disk
             && self.stored_settings.purpose != Purpose::Import
         {
+            let mut lowered = self.startup_in_force().lowered(stored);
+            lowered.retain(|it| !self.defaults_by_source.is_set_at_runtime(it.name));
             self.stored_settings.omitted = self.startup_in_force().omitted(stored, now.wall_ms);
+            self.stored_settings.lowered = LoweredLimits::new(lowered, now);
             self.stored_settings
                 .update_deletion_defaults(&self.defaults);
             if let Some(warning) = self.omitted_settings_warning(now) {
@@ -149,6 +154,7 @@ impl<F: Fs> Store<F> {
     pub(super) fn refresh_settings(&mut self, now: Now) {
         self.apply_inherited(self.first_day_left_ms(now) > 0, now);
         self.expire_omitted(now);
+        self.forecast_lowered_limits(now);
         if !self.ownership.is_refused()
             && let Err(error) = self.store_settings()
         {

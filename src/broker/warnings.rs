@@ -4,6 +4,7 @@
 
 use super::Broker;
 use crate::api::Now;
+use crate::api::units::duration_in_words;
 use crate::fs::Fs;
 
 /// The only kind whose message may also name transactional ids.
@@ -32,6 +33,7 @@ impl<F: Fs> Broker<F> {
             ),
             ("restored", self.store.restored_warning(now)),
             (RESTORED_CLIENTS, self.store.restored_clients_warning(now)),
+            ("retention_lowered", self.store.lowered_limits_warning(now)),
             ("retention_total", self.store.total_limit_warning()),
             ("retention_permanent", self.store.permanent_topics_warning()),
             ("retention_hold", self.store.retention_hold_warning(now)),
@@ -75,4 +77,15 @@ pub(super) fn format_bytes(bytes: u64) -> String {
         }
     }
     format!("{bytes} B")
+}
+
+/// The value of a setting for a message, such as `7 days`.
+pub(super) fn value_in_words(name: &str, value: String) -> String {
+    match (name.rsplit('.').next(), value.parse::<i64>()) {
+        (Some("ms" | "bytes"), Ok(-1 | i64::MAX)) => "unlimited".to_owned(),
+        (Some("ms"), Ok(ms @ 0..)) => duration_in_words(ms),
+        (Some("bytes"), Ok(bytes @ 0..)) => format_bytes(bytes.unsigned_abs()),
+        _ if value.is_empty() => "empty".to_owned(),
+        _ => value,
+    }
 }

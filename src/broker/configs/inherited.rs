@@ -36,6 +36,29 @@ pub(crate) struct Difference {
     pub(crate) is_explicit: bool,
 }
 
+/// A limit that a start has set to a value that deletes more than the one before.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lowered {
+    pub(crate) name: &'static str,
+    earlier: i64,
+    value: i64,
+}
+
+impl Lowered {
+    /// The earlier value and the new one, as the flag takes them.
+    pub(crate) fn values(&self) -> [String; 2] {
+        [self.earlier, self.value].map(|value| show(self.name, value))
+    }
+
+    /// The earlier value, if this is the total limit; `u64::MAX` for none.
+    pub(crate) fn earlier_total(&self) -> Option<u64> {
+        (self.name == TOTAL_BYTES).then(|| match self.earlier {
+            0 => u64::MAX,
+            bytes => bytes.cast_unsigned(),
+        })
+    }
+}
+
 impl Startup {
     /// What the broker that stored these settings had in force. Unknown names are skipped.
     pub(crate) fn from_stored(stored: &StoredSettings) -> Self {
@@ -81,6 +104,25 @@ impl Startup {
             })
         });
         omitted.collect()
+    }
+
+    /// The settings of retention that this start gives, and that kept more before it.
+    pub(in crate::broker) fn lowered(&self, stored: &StoredSettings) -> Vec<Lowered> {
+        let last = Self::from_stored(stored);
+        let names = [POLICY, "retention.bytes", "retention.ms", TOTAL_BYTES].into_iter();
+        let lowered = names
+            .filter(|name| self.is_explicit(name))
+            .filter_map(|name| {
+                let omitted = stored.omitted.iter().find(|it| it.name == name);
+                let earlier = omitted.map_or(last.value(name), |it| it.value);
+                let value = self.value(name);
+                deletes_more(name, value, earlier).then_some(Lowered {
+                    name,
+                    earlier,
+                    value,
+                })
+            });
+        lowered.collect()
     }
 
     /// The names and values to store.
@@ -146,6 +188,14 @@ impl Startup {
 }
 
 impl Overrides {
+    /// These broker settings as they were before a start lowered some of them.
+    pub(crate) fn before(mut self, lowered: &[Lowered]) -> Self {
+        for it in lowered.iter().filter(|it| it.name != TOTAL_BYTES) {
+            self.values.insert(it.name, Value::Number(it.earlier));
+        }
+        self
+    }
+
     /// These broker settings for the purpose of deletion, while omitted ones still keep their data.
     pub(crate) fn with_omitted(mut self, omitted: &[Omitted]) -> Self {
         for name in protective_names() {

@@ -43,6 +43,7 @@ mod health;
 mod history;
 mod journal;
 mod leader_epochs;
+mod lowered_limits;
 mod making;
 mod markers;
 mod members;

@@ -4,7 +4,7 @@ use crate::api::units::duration_in_words;
 use crate::api::{Now, RequestError, counted};
 use crate::broker::configs::{InForce, deleting_names};
 use crate::broker::store::Store;
-use crate::broker::warnings::format_bytes;
+use crate::broker::warnings::{format_bytes, value_in_words};
 use crate::fs::Fs;
 use crate::storage::LogConfig;
 use crate::storage::cleanup::preview::Losses;
@@ -187,15 +187,5 @@ impl<F: Fs> Store<F> {
             ));
         }
         effects
-    }
-}
-
-fn value_in_words(name: &str, value: String) -> String {
-    match (name.rsplit('.').next(), value.parse::<i64>()) {
-        (Some("ms" | "bytes"), Ok(-1 | i64::MAX)) => "unlimited".to_owned(),
-        (Some("ms"), Ok(ms @ 0..)) => duration_in_words(ms),
-        (Some("bytes"), Ok(bytes @ 0..)) => format_bytes(bytes.unsigned_abs()),
-        _ if value.is_empty() => "empty".to_owned(),
-        _ => value,
     }
 }

@@ -250,6 +250,7 @@ impl<F: Fs> Store<F> {
                 if was_complete && retired.reason == Reason::TotalSize {
                     self.log_first_loss_to_total(key);
                 }
+                self.note_deletion_under_lowered_limits(key, retired.reason, now);
                 self.stats.retired_segments += 1;
                 self.stats.retired_bytes += retired.bytes;
                 self.retention.retired.0 += 1;

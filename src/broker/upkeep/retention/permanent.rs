@@ -21,7 +21,7 @@ impl<F: Fs> Store<F> {
         !is_internal(&topic.name) && self.in_force(Some(&topic.overrides)).is_permanent()
     }
 
-    pub(super) fn spared_topics(&self) -> HashSet<String> {
+    pub(in crate::broker) fn spared_topics(&self) -> HashSet<String> {
         let permanent = self.topics.iter().filter(|topic| self.is_permanent(topic));
         let rank = |topic: &Topic| Rank {
             has_lost_records: self.logs_of(topic).any(|log| log.log_start_offset() > 0),

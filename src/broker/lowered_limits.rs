@@ -1,0 +1,216 @@
+//! Warns when a start lowers a limit of retention so far that stored records go, as a typing error
+//! does. It only reads the logs, and changes neither what is deleted nor when.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::configs::{InForce, Lowered};
+use super::registry::is_internal;
+use super::store::Store;
+use super::warnings::{format_bytes, value_in_words};
+use crate::api::units::span;
+use crate::api::{Now, PartitionKey, counted};
+use crate::fs::Fs;
+use crate::storage::cleanup::preview::Losses;
+use crate::storage::cleanup::retention::Reason;
+use crate::storage::data_dir::settings::{TOTAL_BYTES, flag};
+use crate::storage::{Log, LogSettings};
+
+/// Records that expire within this time after the start count as deleted by it.
+const LOOKAHEAD_MS: i64 = 15 * 60_000;
+
+/// How long the warning lasts after the first deletion.
+const AFTERMATH: Duration = Duration::from_mins(15);
+
+/// The number of topics that the warning names.
+const NAMED_TOPICS: usize = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct LoweredLimits {
+    /// Empty once a forecast has found nothing to delete.
+    limits: Vec<Lowered>,
+    /// The wall-clock time up to which the forecast looks.
+    horizon_ms: i64,
+    forecast: Forecast,
+    first_deletion: Option<Duration>,
+}
+
+impl LoweredLimits {
+    pub(super) fn new(limits: Vec<Lowered>, now: Now) -> Self {
+        Self {
+            limits,
+            horizon_ms: now.wall_ms.saturating_add(LOOKAHEAD_MS),
+            ..Self::default()
+        }
+    }
+}
+
+/// What the lowered limits delete, and the earlier ones would have kept.
+#[derive(Debug, Default)]
+struct Forecast {
+    /// By the settings of topics.
+    records: u64,
+    /// By the total limit.
+    bytes: u64,
+    topics: BTreeSet<String>,
+}
+
+impl Forecast {
+    fn includes(&self, limit: &Lowered) -> bool {
+        match limit.name {
+            TOTAL_BYTES => self.bytes > 0,
+            _ => self.records > 0,
+        }
+    }
+
+    fn describe(&self) -> String {
+        let amount = match (self.records, format_bytes(self.bytes)) {
+            (0, bytes) => format!("about {bytes} of the oldest records"),
+            (records, _) if self.bytes == 0 => counted(records, "record"),
+            (records, bytes) => format!("{}, and up to {bytes} more,", counted(records, "record")),
+        };
+        let names: Vec<_> = self.topics.iter().take(NAMED_TOPICS).cloned().collect();
+        let others = match self.topics.len() - names.len() {
+            0 => String::new(),
+            count => format!(" and {}", counted(count, "more topic")),
+        };
+        format!("{amount} from {}{others}", names.join(", "))
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Call it at startup, once the logs are open.
+    pub(super) fn announce_lowered_limits(&mut self, now: Now) {
+        self.forecast_lowered_limits(now);
+        if let Some(warning) = self.lowered_limits_warning(now) {
+            log::warn!("{warning}");
+        }
+    }
+
+    /// Repeats the forecast until the deletion begins, because a topic may get its own setting.
+    pub(super) fn forecast_lowered_limits(&mut self, now: Now) {
+        let state = &self.stored_settings.lowered;
+        if state.limits.is_empty() || state.first_deletion.is_some() {
+            return;
+        }
+        let (mut limits, at_ms) = (state.limits.clone(), state.horizon_ms.max(now.wall_ms));
+        let mut forecast = Forecast::default();
+        self.add_expired_records(&limits, at_ms, &mut forecast);
+        if let Some(earlier) = limits.iter().find_map(Lowered::earlier_total) {
+            self.add_excess_bytes(earlier, &mut forecast);
+        }
+        limits.retain(|limit| forecast.includes(limit));
+        let state = &mut self.stored_settings.lowered;
+        (state.limits, state.forecast) = (limits, forecast);
+    }
+
+    fn add_expired_records(&mut self, limits: &[Lowered], at_ms: i64, forecast: &mut Forecast) {
+        let defaults = self.in_force_for_deletion(None).broker;
+        let earlier_defaults = defaults.clone().before(limits);
+        let mut changed = Vec::new();
+        for topic in self.topics.iter().filter(|it| !is_internal(&it.name)) {
+            let current = self.in_force_for_deletion(Some(&topic.overrides));
+            let earlier = InForce {
+                broker: &earlier_defaults,
+                topic: Some(&topic.overrides),
+            };
+            if current.log_config() != earlier.log_config() {
+                let settings = [current.log_settings(), earlier.log_settings()];
+                changed.push((topic.name.to_string(), topic.partitions.clone(), settings));
+            }
+        }
+        for (name, keys, settings) in changed {
+            let [current, earlier] = settings.map(|it| self.expired_records(&keys, it, at_ms));
+            if current > earlier {
+                forecast.records += current - earlier;
+                forecast.topics.insert(name);
+            }
+        }
+    }
+
+    fn expired_records(&mut self, keys: &[PartitionKey], settings: LogSettings, at_ms: i64) -> u64 {
+        let mut losses = Losses::default();
+        for &key in keys {
+            if let Some(partition) = self.partitions.get_mut(key)
+                && !partition.log.is_offline()
+                && let Err(error) = partition.log.preview(settings, at_ms, &mut losses)
+            {
+                // Retention reports the error when it gets there.
+                log::debug!("{error}");
+            }
+        }
+        losses.due + losses.delayed
+    }
+
+    fn add_excess_bytes(&self, earlier_limit: u64, forecast: &mut Forecast) {
+        let spared = self.spared_topics();
+        let (mut total, mut deletable, mut names) = (0, 0, Vec::new());
+        for topic in self.topics.iter() {
+            let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
+            total += bytes;
+            if bytes > 0 && !self.is_exempt(topic) && !spared.contains(&*topic.name) {
+                deletable += bytes;
+                names.push(topic.name.to_string());
+            }
+        }
+        let excess = |limit: u64| u64::saturating_sub(total, limit).min(deletable);
+        forecast.bytes =
+            excess(self.settings.retention_total_bytes).saturating_sub(excess(earlier_limit));
+        if forecast.bytes > 0 {
+            forecast.topics.extend(names);
+        }
+    }
+
+    /// Call it for each segment that retention deletes.
+    pub(super) fn note_deletion_under_lowered_limits(
+        &mut self,
+        key: PartitionKey,
+        reason: Reason,
+        now: Now,
+    ) {
+        let topics = &self.stored_settings.lowered.forecast.topics;
+        let is_affected = self
+            .topic_of(key)
+            .is_some_and(|it| topics.contains(&*it.name));
+        if is_affected && reason != Reason::LogStart {
+            let state = &mut self.stored_settings.lowered;
+            state.first_deletion.get_or_insert(now.mono);
+        }
+    }
+
+    pub(super) fn lowered_limits_warning(&self, now: Now) -> Option<String> {
+        let state = &self.stored_settings.lowered;
+        let elapsed = state.first_deletion.map(|at| now.mono.saturating_sub(at));
+        if state.limits.is_empty() || elapsed > Some(AFTERMATH) {
+            return None;
+        }
+        let (mut changes, mut flags) = (Vec::new(), Vec::new());
+        for limit in &state.limits {
+            let [earlier, value] = limit.values();
+            flags.push(flag(limit.name, &earlier));
+            let [earlier, value] = [earlier, value].map(|it| limit_in_words(limit.name, it));
+            changes.push(format!("{} from {earlier} to {value}", limit.name));
+        }
+        let (changes, flags) = (changes.join(" and "), flags.join(" "));
+        let loss = state.forecast.describe();
+        Some(match elapsed {
+            None => format!(
+                "this start changes {changes}, so retention is about to delete {loss}. To keep \
+                 them, restart now with `{flags}`"
+            ),
+            Some(elapsed) => format!(
+                "this start changed {changes}, so {} ago retention began to delete {loss}. If that \
+                 was a mistake, restart with `{flags}`; only a backup has the deleted records",
+                span(elapsed)
+            ),
+        })
+    }
+}
+
+fn limit_in_words(name: &str, value: String) -> String {
+    match (name, value.parse()) {
+        (TOTAL_BYTES, Ok(0)) => "unlimited".to_owned(),
+        (TOTAL_BYTES, Ok(bytes)) => format_bytes(bytes),
+        _ => value_in_words(name, value),
+    }
+}

@@ -1,0 +1,142 @@
+//! A start with a lower limit of retention than the one before.
+
+use super::*;
+
+const KIND: &str = "retention_lowered";
+const MINUTE: Duration = Duration::from_mins(1);
+const FIRST_CHECK: Duration = Duration::from_secs(30);
+
+/// A setting and its value.
+type Limit = (&'static str, &'static str);
+
+const QUARTER: Limit = ("retention.ms", "90d");
+
+fn restart(rig: &Rig, (name, value): Limit) -> Rig {
+    let mut settings = settings(FsyncPolicy::Always);
+    match name {
+        "total" => settings.retention_total_bytes = value.parse().unwrap(),
+        _ => settings.configs = vec![(name.into(), value.into())],
+    }
+    Rig::start_at(rig.mem.kill(), settings, rig.now().wall_ms).unwrap()
+}
+
+/// A broker with this limit, whose topic `t` has ten records of 50 KB and this age.
+fn filled(limit: Limit, configs: &[(&str, &str)], age: Duration) -> Rig {
+    let mut rig = restart(&Rig::new(FsyncPolicy::Always), limit);
+    rig.create("t", 1, configs);
+    for _ in 0..10 {
+        rig.put("t", &"x".repeat(50_000));
+    }
+    rig.later(age);
+    rig
+}
+
+#[test]
+fn a_mistyped_limit_warns_from_the_start_until_15_minutes_after_the_deletion() {
+    let cases = [
+        (
+            QUARTER,
+            "3m",
+            "from 90 days to 3 minutes",
+            "10 records from t",
+        ),
+        (
+            ("retention.bytes", "-1"),
+            "0",
+            "from unlimited to 0 B",
+            "10 records from t",
+        ),
+        (
+            ("total", "200000000"),
+            "200000",
+            "from 190.7 MiB to 195.3 KiB",
+            "about 29",
+        ),
+        (
+            ("total", "0"),
+            "200000",
+            "from unlimited to 195.3 KiB",
+            "about 29",
+        ),
+    ];
+    for (earlier, value, change, loss) in cases {
+        let mut rig = restart(&filled(earlier, &[], 60 * MINUTE), (earlier.0, value));
+        let warning = rig.warning(KIND).unwrap();
+        for words in [change, "is about to delete", loss] {
+            assert!(warning.contains(words), "{warning}");
+        }
+        rig.later(FIRST_CHECK / 2);
+        assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
+        rig.later(FIRST_CHECK / 2);
+        assert_eq!(rig.offsets("t"), [(0, 10, 10)], "{warning}");
+        rig.later(15 * MINUTE);
+        let warning = rig.warning(KIND).unwrap();
+        for words in [change, "15 min ago", loss] {
+            assert!(warning.contains(words), "{warning}");
+        }
+        rig.later(MINUTE);
+        assert_eq!(rig.warning(KIND), None);
+    }
+}
+
+#[test]
+fn records_that_outlast_the_first_check_but_not_the_next_are_announced() {
+    let mut rig = restart(&filled(QUARTER, &[], MINUTE), ("retention.ms", "3m"));
+    rig.later(FIRST_CHECK);
+    let warning = rig.warning(KIND).unwrap();
+    assert!(
+        warning.contains("is about to delete 10 records"),
+        "{warning}"
+    );
+    rig.later(5 * MINUTE);
+    assert!(rig.warning(KIND).unwrap().contains("began to delete"));
+}
+
+#[test]
+fn the_advised_restart_keeps_the_records_and_ends_the_warning() {
+    let rig = restart(&filled(QUARTER, &[], 60 * MINUTE), ("retention.ms", "3m"));
+    let warning = rig.warning(KIND).unwrap();
+    assert!(
+        warning.ends_with("`--config retention.ms=7776000000`"),
+        "{warning}"
+    );
+    let mut rig = restart(&rig, ("retention.ms", "7776000000"));
+    assert_eq!(rig.warning(KIND), None);
+    rig.later(FIRST_CHECK);
+    assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
+}
+
+#[test]
+fn a_lower_limit_that_deletes_nothing_raises_no_warning() {
+    let cases: [(Limit, &str, &[(&str, &str)]); 4] = [
+        (QUARTER, "30d", &[]),
+        (QUARTER, "3m", &[("retention.ms", "1d")]),
+        (("total", "200000000"), "2000000", &[]),
+        (("total", "200000000"), "200000", &[("cleanup.policy", "")]),
+    ];
+    for (earlier, value, configs) in cases {
+        let mut rig = restart(&filled(earlier, configs, 60 * MINUTE), (earlier.0, value));
+        assert_eq!(rig.warning(KIND), None, "{value}");
+        rig.later(FIRST_CHECK);
+        assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
+    }
+}
+
+#[test]
+fn records_that_the_earlier_limit_deletes_too_raise_no_warning() {
+    let rig = filled(("retention.ms", "2h"), &[], 60 * MINUTE);
+    rig.pass(120 * MINUTE);
+    assert_eq!(restart(&rig, ("retention.ms", "3m")).warning(KIND), None);
+}
+
+#[test]
+fn the_warning_ends_at_the_next_check_if_the_topic_gets_its_own_limit() {
+    let mut rig = restart(&filled(QUARTER, &[], 60 * MINUTE), ("retention.ms", "3m"));
+    rig.reply(&Request::Alter {
+        topic: b"t",
+        configs: vec![QUARTER],
+    });
+    rig.later(FIRST_CHECK);
+    assert_eq!(rig.warning(KIND), None);
+    assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
+}
