@@ -169,7 +169,16 @@ impl Member {
         }
     }
 
-    pub(super) async fn commit(&mut self, partition_index: i32, committed_offset: i64) {
+    pub(super) async fn commit(&mut self, partition: i32, offset: i64) {
+        self.commit_in("orders", partition, offset).await;
+    }
+
+    pub(super) async fn commit_in(
+        &mut self,
+        name: &str,
+        partition_index: i32,
+        committed_offset: i64,
+    ) {
         let partition = OffsetCommitPartition {
             partition_index,
             committed_offset,
@@ -180,7 +189,7 @@ impl Member {
             generation_id_or_member_epoch: self.generation_id,
             member_id: &self.id,
             topics: vec![OffsetCommitTopic {
-                name: "orders",
+                name,
                 partitions: vec![partition],
                 ..Default::default()
             }],

@@ -31,6 +31,7 @@ mod pipe;
 mod requests;
 mod retention_warning_tests;
 mod topic_explain_tests;
+mod unread_tests;
 mod verdict_tests;
 mod workloads;
 mod world;

@@ -8,7 +8,7 @@ use super::topic_explain_tests::{numbered, produce, put};
 use super::world::Sim;
 
 /// The series that raise an alert if they last.
-async fn alarms(sim: &Sim) -> Vec<String> {
+pub(super) async fn alarms(sim: &Sim) -> Vec<String> {
     let mut client = sim.connect("prometheus").await;
     client.send_line("GET /metrics HTTP/1.0\r\n\r");
     let mut found = Vec::new();

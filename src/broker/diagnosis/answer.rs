@@ -164,6 +164,14 @@ impl Concern {
         })
     }
 
+    /// All its sentences and its command, as a note of `groups explain`.
+    pub(super) fn paragraph(&self) -> String {
+        let rest = [&self.evidence, &self.advice, &self.command]
+            .into_iter()
+            .flatten();
+        rest.fold(self.text.clone(), |all, next| all + " " + next)
+    }
+
     /// Whether it adds nothing to an entry that is already shown.
     fn repeats(&self, earlier: &Self) -> bool {
         let has_same_group = self.group.is_some() && self.group == earlier.group;
@@ -194,7 +202,8 @@ impl Concern {
     fn is_stop(&self) -> bool {
         let is_setting =
             self.rank == Rank::Pattern && !matches!(self.cause, "member_lost" | "no_members");
-        !is_setting && self.rank > Rank::PastHarm && self.cause != "started_at_end"
+        let is_separate = matches!(self.cause, "started_at_end" | "dropped_topic");
+        !is_setting && self.rank > Rank::PastHarm && !is_separate
     }
 }
 
@@ -246,7 +255,11 @@ impl Answer {
                 continue;
             }
             let shown = answer.findings.len() + answer.notes.len();
-            undecided += usize::from(concern.rank == Rank::Undecided);
+            // A group has a note for each topic that it has stopped reading, but counts once.
+            let is_counted = |it: &Concern| it.group.is_some() && it.group == concern.group;
+            undecided += usize::from(
+                concern.rank == Rank::Undecided && !answer.notes.iter().any(is_counted),
+            );
             match concern.rank {
                 Rank::Note if shown < NOTES_MAX => answer.notes.push(concern),
                 Rank::Undecided if undecided <= FINDINGS_MAX => answer.notes.push(concern),

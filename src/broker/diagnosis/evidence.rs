@@ -5,6 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::dropped_topics::DroppedTopics;
 use super::facts::{Facts, Partition, distance};
 use super::members::{Exit, Members};
 use super::positions::Positions;
@@ -146,6 +147,7 @@ pub(super) struct Evidence {
     pub(super) short_commits: ShortCommits,
     pub(super) positions: Positions,
     pub(super) retention: RetentionRisk,
+    pub(super) dropped_topics: DroppedTopics,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
     /// When a sample last found new records.

@@ -42,6 +42,8 @@ pub(super) struct Facts<'a> {
     pub(super) lag: u64,
     /// Those that the members subscribe to. Without members, those with a committed offset, and those of topics that the last members left without one.
     pub(super) partitions: Vec<Partition<'a>>,
+    /// Whether it has offsets in a topic to which none of its Kafka members subscribes.
+    pub(super) has_dropped_topic: bool,
     /// A topic of the group that could not be opened at all.
     pub(super) unserved: Option<&'a str>,
     /// Whether topics of the group are hidden. Figures that cover the whole group are then omitted.

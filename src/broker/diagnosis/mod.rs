@@ -8,9 +8,11 @@
 pub(super) mod answer;
 mod backlog;
 mod causes;
+mod dropped_topics;
 mod evidence;
 mod facts;
 mod fetches;
+mod first_record;
 mod jumps;
 mod lookups;
 mod members;
@@ -39,14 +41,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::units::span;
-use crate::api::{ConnectionId, CrcMode, GroupState, PartitionKey};
+use crate::api::{ConnectionId, GroupState};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
 use crate::broker::groups::events::{LeaveReason, MemberEvent};
 use crate::broker::hash::hash;
 use crate::broker::{Broker, Refusal};
 use crate::fs::Fs;
-use crate::record::{Isolation, Records};
 use crate::work::{self, Budget};
 
 pub(crate) use causes::Diagnosis;
@@ -330,21 +331,6 @@ impl<F: Fs> Broker<F> {
         for (key, from) in stalled.into_iter().take_while(|_| !budget.is_spent()) {
             evidence.note_first_record(key, from, self.first_record(key, from).unwrap_or(from));
         }
-    }
-
-    /// `from` if a consumer finds a record from there on. Otherwise the offset up to which there is none.
-    fn first_record(&mut self, key: PartitionKey, from: i64) -> Option<i64> {
-        work::charge(work::FILE);
-        let (log, mut records) = (&mut self.store.written(key).ok()?.log, Records::new());
-        let read = log.read_isolated(
-            Isolation::Committed,
-            from,
-            (1, 1),
-            CrcMode::Skip,
-            &mut records,
-        );
-        read.ok()
-            .filter(|_| records.is_empty())
-            .map(|read| read.next_offset)
+        self.sample_dropped_topics(group, &mut evidence.dropped_topics, budget, now);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use super::answer::Concern;
 use super::causes::{Diagnosis, LATE, diagnose, rank};
 use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
@@ -69,6 +70,10 @@ impl<F: Fs> Broker<F> {
         rank(&mut diagnosis, &facts, evidence, with_report, now.mono);
         if with_report {
             let mut report = self.report(&facts, evidence, viewer, now.mono);
+            let unread =
+                self.dropped_topic_concerns(group, &evidence.dropped_topics, sees, now.mono);
+            report.notes.extend(unread.iter().map(Concern::paragraph));
+            diagnosis.surprises.extend(unread);
             if let Some(JumpReport { text, command, .. }) = latest_jump(&facts, now.mono)
                 && !diagnosis.evidence.contains(&text)
             {
@@ -199,6 +204,7 @@ impl<F: Fs> Broker<F> {
                 .is_none_or(|topics| topics.contains(topic));
             // Kafka's members subscribe together, so their other offsets are left over. Each CONSUME has its own topic.
             if !is_subscribed && summary.kind != GroupKind::Line {
+                facts.has_dropped_topic |= sees(Resource::Topic(topic.as_bytes()));
                 continue;
             }
             if !sees(Resource::Topic(topic.as_bytes())) {
@@ -230,7 +236,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The topics that the group's members read; `None` without members, or if the broker cannot tell.
-    fn subscriptions(&self, group: &[u8]) -> Option<BTreeSet<&str>> {
+    pub(super) fn subscriptions(&self, group: &[u8]) -> Option<BTreeSet<&str>> {
         let view = self.groups.group_view(group)?;
         let members = view.summary().members;
         work::charge(members * 4 * work::ITEM);

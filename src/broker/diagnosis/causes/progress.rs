@@ -310,6 +310,9 @@ impl<'a> Case<'a> {
         let has_nothing = self.facts.partitions.is_empty() && !self.facts.is_filtered;
         let evidence = match (self.is_reading, has_nothing) {
             (true, true) => "The group has no partition to read.",
+            (true, false) if self.facts.has_dropped_topic => {
+                "No record waits in the topics that the members subscribe to."
+            }
             (true, false) => "No record waits.",
             (false, true) => "The group has no member and no committed offset.",
             (false, false) => "No record waits, and the group has no member.",
