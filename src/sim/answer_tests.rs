@@ -18,7 +18,10 @@ pub(super) async fn expect(admin: &mut Connection, request: &str, causes: &[&str
         .into_iter()
         .filter_map(|key| answer[key].as_array());
     for command in entries.flatten().filter_map(|it| it["command"].as_str()) {
-        assert!(is_harmless(command), "{request}: {command}");
+        assert!(
+            command.split(" && ").all(is_harmless),
+            "{request}: {command}"
+        );
     }
     answer
 }

@@ -9,6 +9,7 @@ use super::dropped_topics::DroppedTopics;
 use super::facts::{Facts, Partition, distance};
 use super::members::{Exit, Members};
 use super::positions::Positions;
+use super::renames::Gaps;
 use super::short_commits::ShortCommits;
 use super::waits::{Advance, Wait};
 use super::{is_within, push_bounded};
@@ -148,6 +149,7 @@ pub(super) struct Evidence {
     pub(super) positions: Positions,
     pub(super) retention: RetentionRisk,
     pub(super) dropped_topics: DroppedTopics,
+    pub(super) gaps: Gaps,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
     /// When a sample last found new records.

@@ -19,6 +19,7 @@ mod members;
 mod notes;
 mod observe;
 mod positions;
+mod renames;
 mod report;
 mod retention;
 mod roles;
@@ -326,11 +327,13 @@ impl<F: Fs> Broker<F> {
         evidence.members.sample(&self.observations.connections, now);
         let stalled = evidence.sample(&facts, now);
         evidence.retention = self.sample_retention(&facts, evidence, now);
+        let gaps = self.find_gaps(&facts, now);
         self.groups.shares.reset_job_counts(group);
         let budget = Budget::new(work::PHASE / 4);
         for (key, from) in stalled.into_iter().take_while(|_| !budget.is_spent()) {
             evidence.note_first_record(key, from, self.first_record(key, from).unwrap_or(from));
         }
         self.sample_dropped_topics(group, &mut evidence.dropped_topics, budget, now);
+        self.search_gaps(gaps, &mut evidence.gaps, budget);
     }
 }

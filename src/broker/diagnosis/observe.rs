@@ -8,6 +8,7 @@ use super::causes::{Diagnosis, LATE, diagnose, rank};
 use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
 use super::jumps::{GO_BACK, JumpReport, latest_jump};
+use super::renames::gap_concern;
 use super::{Viewer, is_within};
 use crate::api::{GroupKind, GroupState, Now, as_word};
 use crate::auth::quota::Direction;
@@ -70,8 +71,15 @@ impl<F: Fs> Broker<F> {
         rank(&mut diagnosis, &facts, evidence, with_report, now.mono);
         if with_report {
             let mut report = self.report(&facts, evidence, viewer, now.mono);
-            let unread =
+            let mut unread =
                 self.dropped_topic_concerns(group, &evidence.dropped_topics, sees, now.mono);
+            if let Some(gap) = gap_concern(&facts, &evidence.gaps, sees, now.mono) {
+                // Its reset repeats fewer records than one to the earliest offsets.
+                diagnosis
+                    .surprises
+                    .retain(|it| it.cause != "started_at_end");
+                unread.push(gap);
+            }
             report.notes.extend(unread.iter().map(Concern::paragraph));
             diagnosis.surprises.extend(unread);
             if let Some(JumpReport { text, command, .. }) = latest_jump(&facts, now.mono)

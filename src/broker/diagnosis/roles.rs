@@ -1,15 +1,19 @@
-//! Tells a service that is missing from a group that nobody expects back.
+//! Tells a service that is missing from a group that nobody expects back, and finds the groups that
+//! a deployment has replaced.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::evidence::Evidence;
-use super::facts::{Facts, Role};
+use super::facts::{Facts, Partition, Role};
+use super::first_record::Search;
 use super::hash;
 use super::members::Exit;
-use crate::api::GroupKind;
+use super::renames::{Gap, recent_start};
+use crate::api::{GroupKind, PartitionKey};
 use crate::auth::Resource;
 use crate::broker::Broker;
+use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
 use crate::work;
 
@@ -82,9 +86,7 @@ impl<F: Fs> Broker<F> {
         sees: &dyn Fn(Resource<'_>) -> bool,
     ) -> bool {
         let group = facts.group;
-        let fixed = words(group).take_while(|it| !is_variable(it));
-        let length: usize = fixed.map(|it| it.len() + 1).sum();
-        let prefix = group.split_at(length.saturating_sub(1)).0;
+        let prefix = fixed_prefix(group);
         let is_release = words(group).any(names_release);
         let follows = |name: &[u8], other: &Evidence| match (facts.role, other.created) {
             (Role::Unknown | Role::Missing | Role::Abandoned, _) => {
@@ -111,6 +113,66 @@ impl<F: Fs> Broker<F> {
         })
     }
 
+    /// The offsets between the start of a new committing group and the end of its predecessors.
+    pub(super) fn find_gaps(&self, facts: &Facts<'_>, now: Duration) -> Vec<(PartitionKey, Gap)> {
+        let mut gaps = Vec::new();
+        for partitions in facts.partitions.chunk_by(|a, b| a.topic == b.topic) {
+            let starts = partitions.iter();
+            let mut starts = starts
+                .filter_map(|it| Some((it, recent_start(it, now)?)))
+                .peekable();
+            let Some(&(first, _)) = starts.peek().filter(|_| !facts.lacks_offsets()) else {
+                continue;
+            };
+            let releases = self.other_releases(facts.group, first.topic);
+            if releases.iter().any(|name| self.is_running(name, now)) {
+                continue;
+            }
+            gaps.extend(starts.filter_map(|(partition, end)| {
+                let stops = releases.iter();
+                let stops = stops.filter_map(|&it| Some((self.last_offset(it, partition)?, it)));
+                let (from, name) = stops.max().filter(|(from, _)| *from < end)?;
+                let gap = Gap {
+                    predecessor: Rc::clone(name),
+                    search: Search::new(from),
+                    end,
+                };
+                Some((partition.key, gap))
+            }));
+        }
+        gaps
+    }
+
+    /// The groups with offsets in a topic whose names differ from this one in a version or colour.
+    fn other_releases<'a>(&'a self, group: &[u8], topic: &str) -> Vec<&'a Rc<[u8]>> {
+        let prefix = fixed_prefix(group);
+        let near = self.groups.committed.groups_in(topic, prefix);
+        let similar = near.take_while(|name| name.starts_with(prefix));
+        let releases = similar.take(SIBLINGS_MAX).filter(|name| {
+            work::charge(work::ITEM);
+            ***name != *group && without_release(name).eq(without_release(group))
+        });
+        releases.collect()
+    }
+
+    fn is_running(&self, group: &[u8], now: Duration) -> bool {
+        let evidence = self.observations.groups.get(group);
+        self.groups.live_kind(group).is_some()
+            || evidence.is_some_and(|it| !it.reading_for(now).is_zero())
+    }
+
+    /// Where a group has stopped. Some clients commit nothing in a partition without records.
+    fn last_offset(&self, group: &[u8], partition: &Partition<'_>) -> Option<i64> {
+        work::charge(work::ITEM);
+        let place = Place::new(group, partition.topic, partition.number);
+        let committed = self.groups.committed.get(place).map(|it| it.offset);
+        committed.or_else(|| {
+            let positions = &self.observations.groups.get(group)?.positions;
+            let topic = self.store.topic_of(partition.key)?.uuid;
+            positions.get(topic, partition.number).first_offset
+        })
+    }
+
     /// Whether the stored commits show that both began together, or long ran side by side.
     fn were_peers(&self, group: &[u8], other: &[u8]) -> bool {
         let times = |name| self.groups.committed.commit_times(name);
@@ -134,9 +196,33 @@ fn words(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     name.split(u8::is_ascii_punctuation)
 }
 
+/// The start of a group's name that no deployment changes.
+fn fixed_prefix(name: &[u8]) -> &[u8] {
+    let fixed = words(name).take_while(|it| !is_variable(it));
+    let length: usize = fixed.map(|it| it.len() + 1).sum();
+    name.split_at(length.saturating_sub(1)).0
+}
+
+fn is_version_or_colour(word: &[u8]) -> bool {
+    matches!(word, b"blue" | b"green" | [b'v', b'0'..=b'9', ..])
+}
+
+/// The words of a group's name, except for colours and versions such as `v2` or `v2.0.1`.
+fn without_release(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut is_in_version = false;
+    let parts = name.split_inclusive(u8::is_ascii_punctuation);
+    parts.filter_map(move |part| {
+        let word = words(part).next()?;
+        let continues = is_in_version && word.iter().all(u8::is_ascii_digit);
+        let is_release = continues || is_version_or_colour(word);
+        is_in_version = is_release && part.ends_with(b".") && (continues || word.starts_with(b"v"));
+        (!is_release).then_some(word)
+    })
+}
+
 /// Whether the word is a deployment's colour, a version or a generated id.
 fn names_release(word: &[u8]) -> bool {
-    matches!(word, b"blue" | b"green" | [b'v', b'0'..=b'9', ..])
+    is_version_or_colour(word)
         || word.len() >= GENERATED_BYTES_MIN && word.iter().all(u8::is_ascii_hexdigit)
 }
 

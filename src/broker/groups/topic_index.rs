@@ -32,6 +32,10 @@ impl<G: Ord + Clone> TopicIndex<G> {
         self.0.get(topic).map_or(0, BTreeSet::len)
     }
 
+    pub(super) fn get(&self, topic: &str) -> Option<&BTreeSet<G>> {
+        self.0.get(topic)
+    }
+
     pub(super) fn groups_in(&self, topic: &str) -> BTreeSet<G> {
         self.0.get(topic).cloned().unwrap_or_default()
     }

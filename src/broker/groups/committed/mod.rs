@@ -123,6 +123,17 @@ impl Committed {
         self.by_topic.count(topic)
     }
 
+    /// The groups with offsets in a topic, in order, from the name `first` on.
+    pub(in crate::broker) fn groups_in<'a>(
+        &'a self,
+        topic: &str,
+        first: &[u8],
+    ) -> impl Iterator<Item = &'a Rc<[u8]>> + use<'a> {
+        let groups = self.by_topic.get(topic);
+        let range = groups.map(|all| all.range::<[u8], _>((Included(first), Unbounded)));
+        range.into_iter().flatten()
+    }
+
     /// Whether a group has offsets.
     pub(in crate::broker) fn has_group(&self, group: &[u8]) -> bool {
         self.groups.contains_key(group)
