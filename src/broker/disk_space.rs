@@ -1,12 +1,14 @@
-//! The warning about a full disk. It previews only trims that would free space now.
+//! The warning about a full disk. It previews only trims that would free space now, and those of
+//! unread records only if the records that every group has read free too little.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use super::registry::{Topic, is_internal};
 use super::state_topics::is_state_topic;
 use super::store::Store;
 use super::warnings::format_bytes;
-use crate::api::counted;
+use crate::api::{PartitionKey, counted};
 use crate::auth::shell_command;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
@@ -30,6 +32,15 @@ const USEFUL_ROOM_DIVISOR: u64 = 1000;
 /// ... or this many bytes.
 const USEFUL_ROOM_BYTES_MAX: u64 = 16 << 20;
 
+/// The partitions whose read records one warning advises to trim.
+const READ_TRIMS_MAX: usize = 6;
+
+const NO_ROOM_TO_TRIM: &str = "A trim needs 1 MiB of free space on this file system. Without that, \
+    the broker can free space only by the deletion of a whole topic";
+
+/// The lowest position of any group, for the partitions that groups read.
+pub(super) type ReadOffsets = HashMap<PartitionKey, i64>;
+
 /// Whether a disk of `total` bytes is nearly full if appends have `room` left.
 pub(crate) fn is_low_space(room: u64, total: u64) -> bool {
     room < (total / LOW_SPACE_DIVISOR).min(LOW_SPACE_BYTES_MAX)
@@ -50,7 +61,10 @@ impl<F: Fs> Store<F> {
             .then_some((free, total))
     }
 
-    pub(super) fn disk_space_warning(&self) -> Option<String> {
+    pub(super) fn disk_space_warning(
+        &self,
+        read_offsets: impl FnOnce() -> ReadOffsets,
+    ) -> Option<String> {
         let (free, total) = self.low_space()?;
         let min_free = self.settings.min_free_bytes;
         let limit = match min_free {
@@ -68,12 +82,12 @@ impl<F: Fs> Store<F> {
             "the disk is {state}: {} of {} is free{limit}. {}",
             format_bytes(free),
             format_bytes(total),
-            self.disk_space_advice(free, needed)
+            self.disk_space_advice(free, needed, &read_offsets())
         ))
     }
 
     /// Advises no deletion if the users' topics together have less than `needed` bytes.
-    fn disk_space_advice(&self, free: u64, needed: u64) -> String {
+    fn disk_space_advice(&self, free: u64, needed: u64, read: &ReadOffsets) -> String {
         let mut sizes = Vec::new();
         for topic in self.topics.iter() {
             let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
@@ -103,7 +117,14 @@ impl<F: Fs> Store<F> {
         let remedy = sizes
             .first()
             .filter(|_| deletable >= needed)
-            .map(|&(bytes, topic)| format!(". {}", self.space_remedy(topic, bytes, free)));
+            .map(|&(bytes, largest)| {
+                if self.context.checkpoints.lacks_room_to_create(free) {
+                    return NO_ROOM_TO_TRIM.to_owned();
+                }
+                self.trim_of_read_records(&sizes, read, needed)
+                    .unwrap_or_else(|| self.space_remedy(largest, bytes))
+            })
+            .map(|remedy| format!(". {remedy}"));
         format!(
             "Topics use {total}; the largest: {}. Add space or delete other files{}",
             names.join(", "),
@@ -111,14 +132,41 @@ impl<F: Fs> Store<F> {
         )
     }
 
+    /// How to free `needed` bytes of these topics without a loss to any group, if that is possible.
+    /// It names offsets, because a count from the end would move on to unread records.
+    fn trim_of_read_records(
+        &self,
+        topics: &[(u64, &Topic)],
+        read: &ReadOffsets,
+        needed: u64,
+    ) -> Option<String> {
+        let keys = topics.iter().flat_map(|(_, topic)| &topic.partitions);
+        let trims = keys.filter_map(|&key| {
+            let offset = *read.get(&key)?;
+            let freed = self.log(key)?.retention().bytes_freed_by_trim(offset);
+            (freed > 0).then_some((freed, key, offset))
+        });
+        let mut trims: Vec<_> = trims.collect();
+        trims.order_by_key(|&(freed, ..)| Reverse(freed));
+        trims.truncate(READ_TRIMS_MAX);
+        let freed: u64 = trims.iter().map(|&(freed, ..)| freed).sum();
+        let commands = trims.iter().map(|&(_, key, offset)| {
+            let (topic, number) = self.place(key);
+            let words = format!("mini-broker topics trim --before {offset} --dry-run");
+            shell_command(&words, format!("{topic}/{number}").as_bytes())
+        });
+        (freed >= needed.max(1)).then(|| {
+            format!(
+                "Or give up records that every group has read: `{}` previews a trim that frees {}",
+                commands.collect::<Vec<_>>().join(" && "),
+                format_bytes(freed)
+            )
+        })
+    }
+
     /// How to free the space of a topic that has `bytes`, and what that deletes.
-    fn space_remedy(&self, topic: &Topic, bytes: u64, free: u64) -> String {
+    fn space_remedy(&self, topic: &Topic, bytes: u64) -> String {
         let logs = || self.logs_of(topic);
-        if self.context.checkpoints.lacks_room_to_create(free) {
-            return "A trim needs 1 MiB of free space on this file system. Without that, the broker \
-                    can free space only by the deletion of a whole topic"
-                .to_owned();
-        }
         let trim = |kept: u64, before: &str, effect: &str| {
             // The command counts back from the first open transaction.
             let start = |log: &Log<F>| log.last_stable_offset().saturating_sub_unsigned(kept);

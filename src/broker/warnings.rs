@@ -18,7 +18,10 @@ impl<F: Fs> Broker<F> {
     pub(super) fn warnings(&self, now: Now) -> Vec<Warning> {
         vec![
             ("directory_mode", self.directory_mode_warning()),
-            ("disk_space", self.store.disk_space_warning()),
+            (
+                "disk_space",
+                self.store.disk_space_warning(|| self.read_offsets()),
+            ),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("faults", self.faults.warning(now.mono)),
             ("limits", self.limits_warning()),

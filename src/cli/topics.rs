@@ -5,7 +5,9 @@
 mod explain;
 mod losses;
 mod space;
+mod unread;
 
+use std::collections::HashMap;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -319,7 +321,7 @@ fn trim(args: &Trim) -> Result<(), Failure> {
     }
     let skipped = skip_offline(&mut admin, topic, &mut partitions)?;
     let mut space = space::Space::default();
-    let mut deleted = 0;
+    let mut deleted = HashMap::new();
     let result: Result<(), Failure> = partitions.iter().try_for_each(|ends| {
         // Neither damage nor an older broker must prevent the trim.
         let segments = admin
@@ -349,7 +351,7 @@ fn trim(args: &Trim) -> Result<(), Failure> {
                 ends.partition, ends.earliest
             )));
         }
-        deleted += earliest.min(end).abs_diff(ends.earliest);
+        deleted.insert(ends.partition, ends.earliest..earliest.min(end));
         space.add(ends.partition, &segments, earliest..end, first_open);
         rows.row(&[
             ("topic", topic.into()),
@@ -364,8 +366,10 @@ fn trim(args: &Trim) -> Result<(), Failure> {
     result?;
     space.warn(topic);
     if args.dry_run {
-        let records = counted(deleted, "record");
+        let offsets = deleted.values().map(|it| it.end.abs_diff(it.start));
+        let records = counted(offsets.sum::<u64>(), "record");
         say(&format!("mini-broker: this would delete up to {records}"));
+        unread::warn(&mut admin, topic, &deleted);
         end_preview(WITHOUT_DRY_RUN);
     }
     Failure::all(skipped)

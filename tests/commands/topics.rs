@@ -334,3 +334,33 @@ fn after_added_partitions_no_copy_is_advised_and_the_guides_recipe_keeps_each_la
         assert_eq!(last[&*key.to_string()], newest(key).unwrap_or(""), "{key}");
     }
 }
+
+#[test]
+fn the_preview_of_a_trim_names_the_groups_and_queues_that_would_lose_records() {
+    let broker = Broker::start();
+    for topic in ["t", "other"] {
+        run_with_input(&broker, &["produce", topic], b"1\n2\n3\n4\n").good();
+    }
+    for (topic, kind, name, count) in [
+        ("t", "--group", "slow", "1"),
+        ("t", "--group", "quick", "3"),
+        ("t", "--queue", "jobs", "2"),
+        ("other", "--group", "elsewhere", "1"),
+    ] {
+        run(&broker, &["consume", topic, kind, name, "--count", count]).good();
+    }
+    let losses = |before| {
+        let preview = run(
+            &broker,
+            &["topics", "trim", "t", "--before", before, "--dry-run"],
+        );
+        let lines = preview.err.lines().filter_map(|it| it.split_once("group "));
+        lines.map(|(_, rest)| rest.to_owned()).collect::<Vec<_>>()
+    };
+    let expected = [
+        "slow would lose up to 2 records that it has not read",
+        "jobs would lose up to 1 record that it has not read",
+    ];
+    assert_eq!(losses("3"), expected);
+    assert!(losses("1").is_empty());
+}

@@ -114,6 +114,45 @@ fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
     assert_eq!(warning.split('`').nth(1), Some(command), "{warning}");
 }
 
+#[test]
+fn a_trim_of_read_records_is_advised_alone_if_it_frees_enough() {
+    let cases: [(&[i64], _); 4] = [
+        (&[8], "--before 8 --dry-run read/0"),
+        (&[8, 5], "--before 5 --dry-run read/0"),
+        (&[8, 0], "--before -6 --dry-run unread"),
+        (&[], "--before -6 --dry-run unread"),
+    ];
+    for (commits, expected) in cases {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        for (topic, records) in [("unread", 12), ("read", 8)] {
+            rig.create(topic, 1, &[("segment.bytes", "65536")]);
+            for _ in 0..records {
+                rig.put(topic, &"x".repeat(40_000));
+            }
+        }
+        for (&offset, group) in commits.iter().zip([b"g", b"h"]) {
+            let commit = Request::Commit {
+                group,
+                target: Target {
+                    topic: b"read",
+                    partition: Some(0),
+                },
+                offset: OffsetSpec::Offset(offset),
+            };
+            rig.handle(ALICE, &commit);
+            rig.turn();
+        }
+        rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+        let warning = disk_warning(&rig).unwrap();
+        let command = format!("mini-broker topics trim {expected}");
+        assert_eq!(warning.split('`').nth(1), Some(&*command), "{warning}");
+        assert_eq!(
+            warning.contains("read or not"),
+            expected.ends_with("unread")
+        );
+    }
+}
+
 /// The health one second later, when a test write is due.
 fn next_health(rig: &mut Rig) -> Result<(), String> {
     rig.later(Duration::from_secs(1));

@@ -288,7 +288,7 @@ fn the_first_advised_trim_lets_writes_resume_even_during_a_backup() {
         } else {
             (0, "latest".to_owned())
         };
-        let warning = rig.broker.store.disk_space_warning().unwrap();
+        let warning = rig.warning("disk_space").unwrap();
         let command = format!("mini-broker topics trim --before {before} --dry-run a");
         assert_eq!(warning.split('`').nth(1), Some(&*command), "{warning}");
         rig.trim("a", end - kept);
