@@ -15,7 +15,6 @@ mod tests;
 mod window;
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -28,6 +27,7 @@ use crate::search::{Field, Meanings, Table};
 use super::failure::Stop;
 use super::online::{Progress, check_reader};
 use super::schemas::records::Decoder;
+use super::stdio::is_stdout_off_screen;
 use super::target::{no_partition, parse_target};
 use super::{Failure, start_words};
 pub use args::Args;
@@ -201,7 +201,7 @@ impl<'a> Run<'a> {
             let from = OffsetSpec::Offset(part.start);
             consumer.assign(self.topic, &[partition], from)?;
         }
-        self.progress = Progress::new(self.total(&parts), "record", !stdout().is_terminal());
+        self.progress = Progress::new(self.total(&parts), "record", is_stdout_off_screen());
         let mut counted = Instant::now();
         while !parts.is_empty() {
             let records = consumer.poll(self.wait());

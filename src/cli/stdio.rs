@@ -4,8 +4,10 @@
 //! the parent too, so these wrappers wait instead. Control characters are escaped where the stream is a terminal, so that no record can rewrite the
 //! screen. Files and pipes get every byte as it is.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::File;
+use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
@@ -20,11 +22,20 @@ pub(super) fn stdout() -> Screen<Blocking<io::Stdout>> {
     screen(io::stdout())
 }
 
+/// Whether the output cannot reach the screen. That of a pipe can, through `jq`, `grep` or `less`.
+pub(super) fn is_stdout_off_screen() -> bool {
+    let file = io::stdout().as_fd().try_clone_to_owned().map(File::from);
+    let kind = file
+        .and_then(|file| file.metadata())
+        .map(|it| it.file_type());
+    kind.is_ok_and(|it| !it.is_fifo() && !it.is_socket()) && !io::stdout().is_terminal()
+}
+
 pub(super) fn stderr() -> Screen<Blocking<io::Stderr>> {
     screen(io::stderr())
 }
 
-fn screen<W: Write + AsFd + io::IsTerminal>(stream: W) -> Screen<Blocking<W>> {
+fn screen<W: Write + AsFd + IsTerminal>(stream: W) -> Screen<Blocking<W>> {
     Screen {
         is_terminal: stream.is_terminal(),
         out: Blocking(stream),

@@ -199,3 +199,25 @@ fn a_change_that_deletes_records_says_so_and_waits_only_for_a_person() {
         assert_eq!(settings.contains("retention.bytes\t0"), !is_typed);
     }
 }
+
+#[test]
+fn consume_shows_its_progress_beside_a_file_but_not_beside_a_pipe() {
+    let broker = Broker::start();
+    run_with_input(&broker, &["produce", "t"], b"1\n2\n3\n").good();
+    let file = Stdio::from(tempfile::tempfile().unwrap());
+    for (stdout, is_shown) in [(file, true), (Stdio::piped(), false)] {
+        let (mut person, program) = terminal();
+        let mut child = Command::new(BINARY)
+            .args(["consume", "t", "--connect", broker.addr()])
+            .env("TERM", "xterm")
+            .stdout(stdout)
+            .stderr(program)
+            .spawn()
+            .unwrap();
+        let mut screen = Vec::new();
+        let _ = person.read_to_end(&mut screen);
+        assert!(child.wait().unwrap().success());
+        let screen = String::from_utf8_lossy(&screen);
+        assert_eq!(screen.contains("record"), is_shown, "{screen:?}");
+    }
+}
