@@ -34,12 +34,13 @@ const FOREIGN_COMMANDS: &[(&[&str], &str)] = &[
     (&["registry", "subjects"], "schemas list"),
 ];
 
-/// Flags of kcat and rpk: our command, their flags, and what to write instead.
+/// Flags of other programs: our command, their flags, and what to write instead.
 #[rustfmt::skip]
 const FOREIGN_FLAGS: &[(&str, &[&str], &str)] = &[
     ("consume", &["-o", "--offset"], "`--from OFFSET` sets the start, such as 42, -10, earliest or latest"),
-    ("consume", &["-c"], "`--count N` stops after N records"),
+    ("consume", &["-c", "--max-messages"], "`--count N` stops after N records"),
     ("consume", &["-e"], "leave it out; consume stops at the end unless it has `--follow`"),
+    ("consume", &["--grep"], "`--filter 'value contains TEXT'` prints the records that match"),
     ("consume", &["-Z"], "`--json` shows null keys and values"),
     ("produce", &["-c"], "limit the input with `head -n N`"),
     ("produce", &["-e"], "leave it out; produce stops at the end of its input"),
@@ -80,9 +81,18 @@ pub(super) fn for_usage_error(args: &[OsString], error: &clap::Error) -> Option<
             format!("unrecognized subcommand '{found}': {advice}")
         }
         ErrorKind::UnknownArgument => for_argument(args, context(ContextKind::InvalidArg)?)?,
+        ErrorKind::MissingRequiredArgument if is_topic_taken_for_file(args, error) => {
+            "the topic is missing, and all words after --file are files: write `mini-broker produce TOPIC --file FILE...`".to_owned()
+        }
         _ => return None,
     };
     Some(format!("{line}; see --help").replace(char::is_control, "?"))
+}
+
+fn is_topic_taken_for_file(args: &[OsString], error: &clap::Error) -> bool {
+    let lacks_topic = matches!(error.get(ContextKind::InvalidArg),
+        Some(ContextValue::Strings(missing)) if missing.iter().any(|it| it.starts_with("<TOPIC")));
+    lacks_topic && args.iter().any(|arg| arg == "--file")
 }
 
 fn for_subcommand(parent: &clap::Command, found: &str) -> String {

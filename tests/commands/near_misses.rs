@@ -7,7 +7,7 @@ use std::thread;
 
 use mini_broker::testing::Broker;
 
-use crate::{BINARY, ended, run, spawn_at};
+use crate::{BINARY, ended, run, run_with_input, spawn_at};
 
 /// The exit code and all output of a command that needs no broker.
 fn offline(line: &str) -> (i32, String) {
@@ -70,6 +70,9 @@ fn a_near_miss_names_the_command_or_flag_that_was_meant() {
         ),
         ("consume t -o beginning", "`--from OFFSET`"),
         ("consume t -c5", "`--count N`"),
+        ("consume t --max-messages 5", "`--count N`"),
+        ("consume t --grep x", "`--filter 'value contains TEXT'`"),
+        ("produce --file Cargo.toml t", "produce TOPIC --file FILE"),
         ("consume t -e", "leave it out"),
         ("consume t -p 1", "`orders/0`"),
         ("produce t --partition 1", "`orders/0`"),
@@ -196,4 +199,13 @@ fn a_mistyped_request_names_the_topic_or_verb_that_was_meant() {
         let result = run(&broker, &["shell", line]);
         assert!(result.text().contains(expected), "{result:?}");
     }
+}
+
+#[test]
+fn a_long_that_looks_like_schema_0_is_called_a_number() {
+    let broker = Broker::start();
+    let line = br#"{"value_base64":"AAAAAAAAACo="}"#;
+    run_with_input(&broker, &["produce", "counts", "--json"], line).good();
+    let result = run(&broker, &["consume", "counts", "--decode"]);
+    assert!(result.err.contains("such as a Long"), "{result:?}");
 }

@@ -27,6 +27,8 @@ const CACHED_MAX: usize = 1024;
 /// A schema that was unusable is requested again after this time: a mirror may bring it after its records.
 const RETRY: Duration = Duration::from_secs(5);
 
+const ZERO_ID_HINT: &str = "it may be a binary number without a schema, such as a Long of Kafka Streams, which begins with zero bytes";
+
 /// The id of the schema and the JSON, or the reason for failure. `None` for null, and for a key without a schema id.
 pub(crate) type Decoded = Option<Result<(i32, String), String>>;
 
@@ -89,7 +91,11 @@ impl Decoder {
                 self.schemas.clear();
                 self.reported.clear();
             }
-            let schema = Rc::new(load(&self.endpoint, &path)?);
+            let loaded = load(&self.endpoint, &path)?;
+            let schema = Rc::new(loaded.map_err(|reason| match framed.id {
+                SchemaId::Id(0) => format!("{reason}; {ZERO_ID_HINT}"),
+                _ => reason,
+            }));
             self.schemas.insert(key.clone(), (Instant::now(), schema));
         }
         let schema = self.schemas.get(&key).map(|(_, schema)| Rc::clone(schema));

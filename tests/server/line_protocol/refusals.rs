@@ -12,6 +12,10 @@ fn errors_name_the_value() {
             "ERR UNKNOWN_VERB there is no verb 'FROB'; HELP lists all verbs\n",
         ),
         (
+            "exit",
+            "ERR UNKNOWN_VERB there is no verb 'exit'; QUIT closes the connection, and HELP lists all verbs\n",
+        ),
+        (
             "READ orders 12x",
             "ERR BAD_ARGUMENT '12x' is not an offset: a number, earliest, latest, -<n> for the last n, \
                              @<ms>, @<RFC 3339 time> or @-<n>s|m|h|d\n",
