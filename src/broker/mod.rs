@@ -53,6 +53,7 @@ mod store;
 mod stored_settings;
 mod time;
 mod topics;
+mod total_room;
 mod transactions;
 mod turn;
 mod upkeep;

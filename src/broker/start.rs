@@ -152,6 +152,7 @@ impl<F: Fs> Broker<F> {
         broker.finish_restore(clock.now())?;
         broker.find_abandoned_groups(clock.mono());
         broker.store.announce_lowered_limits(clock.now());
+        broker.store.announce_oversized_total();
         Ok(broker)
     }
 

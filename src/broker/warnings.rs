@@ -38,6 +38,7 @@ impl<F: Fs> Broker<F> {
             (RESTORED_CLIENTS, self.store.restored_clients_warning(now)),
             ("retention_lowered", self.store.lowered_limits_warning(now)),
             ("retention_total", self.store.total_limit_warning()),
+            ("retention_total_room", self.store.oversized_total_warning()),
             ("retention_permanent", self.store.permanent_topics_warning()),
             ("retention_hold", self.store.retention_hold_warning(now)),
             (

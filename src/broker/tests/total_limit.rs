@@ -140,3 +140,19 @@ fn the_remains_of_a_permanent_topic_do_not_displace_a_complete_one() {
     assert!(rig.offsets("large")[0].1 > 30);
     assert_eq!(rig.offsets("small"), [(0, 0, 14)]);
 }
+
+#[test]
+fn a_limit_that_the_disk_cannot_hold_raises_a_warning_once_half_the_room_is_used() {
+    for (capacity, fits) in [(LIMIT - (1 << 20), false), (LIMIT * 2, true)] {
+        let rig = &mut rig(FsyncPolicy::Never);
+        rig.mem.set_capacity(Some(rig.mem.used_bytes() + capacity));
+        for (records, is_half_used) in [(80, false), (30, true), (40, true)] {
+            for _ in 0..records {
+                put(rig, "busy");
+            }
+            let warning = rig.warning("retention_total_room");
+            assert_eq!(warning.is_some(), is_half_used && !fits, "{warning:?}");
+            assert!(warning.is_none_or(|it| it.contains("such as 1MiB")));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Warns of a `--retention-total-bytes` that the disk cannot hold: writes then fail before the limit
+//! deletes anything.
+
+use std::time::Duration;
+
+use super::store::Store;
+use super::warnings::format_bytes;
+use crate::fs::Fs;
+
+/// The advised limit, in percent of the room. Under load, the logs reach 1.5 times the limit, and
+/// indexes and the journal need space too.
+const ADVISED_PERCENT: u64 = 60;
+
+impl<F: Fs> Store<F> {
+    /// Call it at startup, once the logs are open.
+    pub(super) fn announce_oversized_total(&self) {
+        if let Some((_, room)) = self.room_below_total() {
+            log::warn!("{}", self.describe_oversized_total(room));
+        }
+    }
+
+    /// A generous limit is harmless while most of the room is free.
+    pub(super) fn oversized_total_warning(&self) -> Option<String> {
+        let (used, room) = self.room_below_total()?;
+        (used >= room / 2).then(|| self.describe_oversized_total(room))
+    }
+
+    /// The bytes of all logs and the most that they can reach, if that is less than the limit.
+    fn room_below_total(&self) -> Option<(u64, u64)> {
+        let limit = Some(self.settings.retention_total_bytes).filter(|limit| *limit > 0)?;
+        let used: u64 = self.partitions.iter().map(|it| it.log.bytes()).sum();
+        let deleted = self.removals.files.due_bytes(Duration::MAX);
+        let free = self.data_dir.free_bytes().ok()?;
+        let room = (used + deleted)
+            .saturating_add(free)
+            .saturating_sub(self.settings.min_free_bytes);
+        (room < limit).then_some((used, room))
+    }
+
+    fn describe_oversized_total(&self, room: u64) -> String {
+        let remedy = match (room / 100 * ADVISED_PERCENT) >> 20 {
+            0 => String::new(),
+            mebibytes => format!(
+                ", or choose a limit that fits, such as {mebibytes}MiB; the oldest records above it are then deleted"
+            ),
+        };
+        format!(
+            "--retention-total-bytes is {}, but the disk has room for only {} of topics, so writes \
+             will fail before the limit deletes anything. Add space{remedy}",
+            format_bytes(self.settings.retention_total_bytes),
+            format_bytes(room)
+        )
+    }
+}
