@@ -39,7 +39,10 @@ impl<F: Fs> Broker<F> {
             ("retention_lowered", self.store.lowered_limits_warning(now)),
             ("retention_total", self.store.total_limit_warning()),
             ("retention_total_room", self.store.oversized_total_warning()),
-            ("retention_permanent", self.store.permanent_topics_warning()),
+            (
+                "retention_permanent",
+                self.store.permanent_topics_warning(now),
+            ),
             ("retention_hold", self.store.retention_hold_warning(now)),
             (
                 "retention_old_timestamps",

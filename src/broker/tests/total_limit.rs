@@ -156,3 +156,42 @@ fn a_limit_that_the_disk_cannot_hold_raises_a_warning_once_half_the_room_is_used
         }
     }
 }
+
+#[test]
+fn a_spared_topic_that_grows_toward_its_share_raises_a_warning_before_it_loses_records() {
+    let rig = &mut rig(FsyncPolicy::Always);
+    rig.create("ledger", 1, &[("retention.ms", "-1")]);
+    let mut is_warned_after = |topic, records| {
+        for _ in 0..records {
+            put(rig, topic);
+        }
+        rig.warning("retention_permanent").is_some()
+    };
+    assert!(!is_warned_after("ledger", 13), "the broker is nearly empty");
+    assert!(is_warned_after("busy", RECORDS_IN_LIMIT * 2));
+    assert_eq!(rig.offsets("ledger"), [(0, 0, 13)]);
+    rig.later(Duration::from_hours(25));
+    assert_eq!(
+        rig.warning("retention_permanent"),
+        None,
+        "it has stopped growing"
+    );
+    put(rig, "ledger");
+    assert!(
+        rig.warning("retention_permanent")
+            .unwrap()
+            .contains("ledger")
+    );
+}
+
+#[test]
+fn a_spared_topic_well_within_its_share_raises_no_warning() {
+    let rig = &mut rig(FsyncPolicy::Always);
+    rig.create("ledger", 1, &[("retention.ms", "-1")]);
+    for (topic, records) in [("busy", RECORDS_IN_LIMIT * 2), ("ledger", 12)] {
+        for _ in 0..records {
+            put(rig, topic);
+        }
+    }
+    assert_eq!(rig.warning("retention_permanent"), None);
+}

@@ -3,13 +3,16 @@
 
 use std::collections::HashSet;
 
-use crate::api::{PartitionKey, counted};
+use crate::api::{Now, PartitionKey, counted};
 use crate::broker::registry::{Topic, is_internal};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::Log;
 use crate::storage::cleanup::permanent::{Rank, spared};
 use crate::storage::cleanup::retention::Reason;
+
+/// A topic counts as growing for this long after an append.
+const GROWING_MS: i64 = 24 * 3_600_000;
 
 /// Whether only trims are known to have deleted from a log.
 pub(super) fn is_complete<F: Fs>(log: &Log<F>) -> bool {
@@ -22,18 +25,52 @@ impl<F: Fs> Store<F> {
     }
 
     pub(in crate::broker) fn spared_topics(&self) -> HashSet<String> {
+        self.spared_under(self.settings.retention_total_bytes)
+    }
+
+    fn spared_under(&self, limit: u64) -> HashSet<String> {
         let permanent = self.topics.iter().filter(|topic| self.is_permanent(topic));
         let rank = |topic: &Topic| Rank {
             has_lost_records: self.logs_of(topic).any(|log| log.log_start_offset() > 0),
             bytes: self.logs_of(topic).map(Log::bytes).sum(),
         };
         let ranks = permanent.map(|it| (rank(it), &*it.name));
-        spared(ranks.collect(), self.settings.retention_total_bytes)
-            .map(str::to_owned)
-            .collect()
+        spared(ranks.collect(), limit).map(str::to_owned).collect()
     }
 
-    pub(in crate::broker) fn permanent_topics_warning(&self) -> Option<String> {
+    pub(in crate::broker) fn permanent_topics_warning(&self, now: Now) -> Option<String> {
+        self.unspared_topics_warning()
+            .or_else(|| self.growing_topics_warning(now))
+    }
+
+    /// At a full limit, a topic loses records as soon as it is no longer spared.
+    fn growing_topics_warning(&self, now: Now) -> Option<String> {
+        let limit = self.settings.retention_total_bytes;
+        if limit == 0 || self.log_bytes() <= limit / 2 {
+            return None;
+        }
+        let (names, safe) = (self.spared_topics(), self.spared_under(limit / 5 * 4));
+        let topics = self.topics.iter().filter(|it| names.contains(&*it.name));
+        let topics: Vec<_> = topics.collect();
+        let is_growing = |log: &Log<F>| {
+            let last_append_ms = log.retention().arrival_ms_of(log.high_watermark() - 1);
+            log.bytes() > 0 && now.wall_ms.saturating_sub(last_append_ms) <= GROWING_MS
+        };
+        let at_risk = topics
+            .iter()
+            .find(|it| !safe.contains(&*it.name) && self.logs_of(it).all(is_complete))?;
+        let mut logs = topics.iter().flat_map(|it| self.logs_of(it));
+        logs.any(is_growing).then(|| {
+            format!(
+                "--retention-total-bytes spares topics with an unlimited retention.ms only up to a \
+                 sixteenth of the limit together. They have used 80% of that and still grow, so {} \
+                 will lose records. To keep them, raise the limit",
+                at_risk.name
+            )
+        })
+    }
+
+    fn unspared_topics_warning(&self) -> Option<String> {
         if !self.is_total_nearly_full() {
             return None;
         }

@@ -121,7 +121,7 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    fn log_bytes(&self) -> u64 {
+    pub(super) fn log_bytes(&self) -> u64 {
         self.partitions.iter().map(|found| found.log.bytes()).sum()
     }
 
