@@ -49,7 +49,7 @@ pub use producer::{
 #[cfg(feature = "cli")]
 pub(crate) use {
     admin::OpenTransaction,
-    consumer::DISTANT,
     consumer::queue::{Lease, QueueRow},
+    consumer::{DISTANT, READ_AHEAD_BYTES},
     producer::Interrupter,
 };

@@ -11,11 +11,10 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::client::{Admin, DISTANT, GroupOptions, PartitionInfo};
+use crate::client::{Admin, DISTANT, GroupOptions, PartitionInfo, READ_AHEAD_BYTES};
 
-/// The limits of unacknowledged records, which may all be in memory.
+/// The limit of unacknowledged records, which may all be in memory.
 const RECORDS_MAX: u32 = 100_000;
-const BYTES_MAX: u64 = 16 << 20;
 
 /// A commit waits after this many polls, which are kept until then.
 const POLLS_MAX: usize = 256;
@@ -49,7 +48,7 @@ impl ReadAhead {
         let round_trip = start.elapsed().min(response_time);
         // Enough for two million records a second.
         let by_time = 2 * round_trip.as_micros();
-        let by_size = u128::from(BYTES_MAX / record_bytes(&partitions)?);
+        let by_size = u128::from(READ_AHEAD_BYTES as u64 / record_bytes(&partitions)?);
         let max_inflight = u32::try_from(by_time.min(by_size)).ok()?.min(RECORDS_MAX);
         let helps = round_trip >= DISTANT && max_inflight > GroupOptions::default().max_inflight;
         helps.then_some(Self {

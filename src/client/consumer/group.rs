@@ -25,6 +25,9 @@ const POLL_RECORDS_MAX: usize = 10_000;
 /// The same for a member that reads ahead: what a crash during their processing repeats.
 const SMALL_POLL_RECORDS_MAX: usize = 500;
 
+/// What a member that reads ahead aims to hold in memory at most.
+pub(crate) const READ_AHEAD_BYTES: usize = 16 << 20;
+
 /// After so long without a line, the broker is asked for one.
 const PING_AFTER: Duration = Duration::from_secs(10);
 
@@ -294,9 +297,31 @@ impl Member {
         }
     }
 
+    /// Joins again with a smaller window if the records that have arrived are far larger than
+    /// their stored size suggested, as compressed ones are. Only uncommitted records come again.
+    fn shrink_window(&mut self) -> Result<(), Error> {
+        let least = GroupOptions::default().max_inflight;
+        let is_committed = self.given.is_empty() && self.owed.is_empty();
+        if !self.reads_ahead || !is_committed || self.options.max_inflight <= least {
+            return Ok(());
+        }
+        let polls = || self.waiting.iter().map(|(records, _)| records);
+        let bytes: usize = polls().map(Records::stored_bytes).sum();
+        if bytes <= READ_AHEAD_BYTES + READ_AHEAD_BYTES / 2 {
+            return Ok(());
+        }
+        let fitting = polls().map(Records::len).sum::<usize>() / bytes.div_ceil(READ_AHEAD_BYTES);
+        self.options.max_inflight = u32::try_from(fitting).map_or(least, |it| it.max(least));
+        // The new connection replaces the old one while that is open, so no partition moves.
+        let _former = self.connection.take();
+        self.lose();
+        self.open()
+    }
+
     /// The next records; what the polls before gave is acknowledged first, where that is wanted.
     pub(super) fn poll(&mut self, timeout: Duration) -> Result<Records, Error> {
         self.open()?;
+        self.shrink_window()?;
         if self.options.auto_commit {
             self.acknowledge()?;
         }

@@ -13,6 +13,8 @@ use crate::api::{OffsetSpec, StartAt};
 use crate::client::Endpoint;
 use crate::entropy;
 
+#[cfg(feature = "cli")]
+pub(crate) use group::READ_AHEAD_BYTES;
 pub use records::{Fetched, Records};
 
 use super::Error;

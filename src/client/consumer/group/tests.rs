@@ -124,3 +124,46 @@ fn the_token_is_sent_only_to_a_broker_that_knows_it() {
         assert!(consume.ends_with(ending), "{consume}");
     }
 }
+
+#[test]
+fn a_member_that_has_read_too_many_bytes_ahead_joins_again_with_a_smaller_window() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("s");
+    let listener = UnixListener::bind(&path).unwrap();
+    let broker = thread::spawn(move || {
+        [(); 2].map(|()| {
+            let mut stream = listener.accept().unwrap().0;
+            let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
+            let [_, consume] = ["OK 0", "OK"].map(|response| {
+                let request = lines.next().unwrap().unwrap();
+                writeln!(stream, "{response}").unwrap();
+                request
+            });
+            (consume, stream)
+        })
+    });
+    let options = GroupOptions {
+        max_inflight: 100_000,
+        auto_commit: false,
+        ..GroupOptions::default()
+    };
+    let address = format!("unix:{}", path.display()).parse().unwrap();
+    let mut member = Member::join(address, "g", "t", options, 7).unwrap();
+    member.reads_ahead = true;
+    let value = vec![b'v'; 8000];
+    let record = Record {
+        timestamp: 0,
+        key: None,
+        value: Some(&value),
+        headers: &[],
+    };
+    let mut received = member.received();
+    for offset in 0..4000 {
+        received.chunk.push(0, offset, &record);
+        received.count += 1;
+    }
+    member.keep_for_polls(&mut received);
+    assert!(member.poll(Duration::ZERO).unwrap().is_empty());
+    let [_, (consume, _)] = broker.join().unwrap();
+    assert!(consume.ends_with(" max_inflight=2000"), "{consume}");
+}
