@@ -146,7 +146,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         self.stage == Stage::Serving && !self.session.is_closing() && !self.session.is_refused()
     }
 
-    /// Whether [`Self::read_input`] has something to do.
+    /// Whether [`Self::read_input`] has something to do: a request that has already arrived can run,
+    /// or the socket has bytes that are wanted.
     #[inline]
     pub(super) fn wants_input(&self) -> bool {
         match self.stage {
@@ -158,6 +159,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         }
     }
 
+    /// Whether the session needs more bytes from the socket, and has the memory for them.
     fn awaits_bytes(&self) -> bool {
         self.session.wants_input() && !self.account.is_reserving
     }

@@ -30,7 +30,8 @@ const AUTO_COMMITS_PER_TURN: usize = 16;
 const AUTO_COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const AUTO_COMMIT_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// How long revoked partitions wait for a consumer to which nothing is delivered.
+/// After so long without a delivery, the partitions that a consumer has lost no longer wait for its
+/// records in flight.
 const REVOCATION_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// The interval between the checks of a lingering connection, normally and during a stop.
@@ -168,6 +169,7 @@ impl DeliveryChecks {
             };
             let in_flight = connection.stream.in_flight_bytes();
             let before = std::mem::replace(&mut connection.delivery.in_flight_bytes, in_flight);
+            // The peer gets at least one more interval to read what its machine has received.
             if in_flight == 0 && (is_stopping || before == 0) {
                 connection.close_now(buffer);
                 table.reschedule(slot);

@@ -1,8 +1,8 @@
 //! The event loop: one thread, one mio poll, and a slab of connections.
 //!
 //! This module owns the sockets, the clock and the broker, and decides whose turn it is. What the
-//! bytes mean is the job of a connection's session, which sees the broker but no socket. Everything
-//! below this module gets the time as a value.
+//! bytes mean is the job of a connection's session, which sees the broker but no socket. Nothing
+//! below this module reads the system's time: it is given the time, or a `Clock`.
 //!
 //! Read it in this order:
 //!

@@ -1,7 +1,8 @@
 //! The slab of connections, and the queues of those that have something to do.
 //!
 //! An ordinary turn does not scan the slab. Whoever changes a connection calls [`Table::reschedule`], which
-//! puts it into the queues that its state needs. Readiness is edge-triggered, so a connection that
+//! puts it into the queues for input, flush, output or close. The server fills the other queues
+//! itself, in `defer_responses`, `await_page_cache` and `watch_auto_commits`. Readiness is edge-triggered, so a connection that
 //! is in no queue is not visited again until its peer acts.
 
 use std::collections::HashMap;
@@ -102,6 +103,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         let (Some(connection), queues) = (self.slots.get(slot), &mut self.queues) else {
             return;
         };
+        // A refused or closing connection no longer counts against the limits.
         if !connection.is_served() {
             self.served.remove(slot, &connection.peer);
         }

@@ -62,7 +62,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         };
         // The next flush must end the deferral if the connection is no longer a bulk connection, or
-        // needs more than the results of its appends: other results are gone after their turn.
+        // needs more than the results of its appends. Other results, such as a commit's, can be read
+        // only in the turn of their flush.
         self.must_end_deferral |=
             !connection.load.is_bulk() || !connection.session.awaits_only_appends();
         // A request that the last flush left waiting keeps its place for the next one.
@@ -84,7 +85,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Rule 3: releases the output of all requests so far. It follows the flush and the wakeups,
-    /// after which no request runs until the output phase is over.
+    /// after which no request runs until the output phase is over. Appends that are still deferred
+    /// do not matter here: they are unpublished, and have no response yet.
     pub(super) fn release_output(&mut self) {
         self.shared.completed_flushes += 1;
     }

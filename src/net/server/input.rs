@@ -30,8 +30,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Gives a second budget to the light ones among the first `unserved` connections of the queue,
-    /// and what is left of it to new ones. The newest go first, so that they wait neither for heavy
-    /// connections nor for an earlier burst.
+    /// and what is left of it to those that were never served. Each group is served from the back of the
+    /// queue, so that its newest wait neither for heavy connections nor for an earlier burst.
     fn serve_light(&mut self, mut unserved: usize) {
         let budget = Budget::new(self.phase_work);
         for cost in [Cost::Light, Cost::Unknown] {
@@ -60,6 +60,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let Some((connection, memory)) = self.table.get_with_memory(slot) else {
             return;
         };
+        // This input may change the class, but the old one decides whether its appends are deferred.
         let was_bulk = connection.load.is_bulk();
         let pending_bytes = connection.session.input().pending().len();
         let light = Budget::new(self.phase_work / LIGHT_SHARE);
@@ -71,6 +72,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         };
         connection.limit_responses(memory);
         self.buffer.received_bytes = 0;
+        // Also for plaintext: it only rations handshakes, and calls `Connection::read_input`.
         self.tls
             .read_input(connection, &mut self.buffer, memory, &mut turn);
 
@@ -84,6 +86,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         };
 
         connection.queue_if_limited(memory);
+        // Memory that was granted for a response is kept only while that response is awaited.
         if !connection.session.is_waiting() {
             connection.account.end_grant();
         }

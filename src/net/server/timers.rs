@@ -15,8 +15,7 @@ use super::stop::Stop;
 impl<F: Fs, T: Transport> Server<F, T> {
     /// How long poll may wait; `None` for no limit.
     pub(crate) fn timeout(&self) -> Option<Duration> {
-        if self.table.has_work() || self.wakeups.is_unfinished() || self.broker.wants_check_ahead()
-        {
+        if self.table.has_work() || self.wakeups.has_work() || self.broker.wants_check_ahead() {
             return Some(Duration::ZERO);
         }
         // This is at most a millisecond, the resolution of poll, so it delays no deadline by more.

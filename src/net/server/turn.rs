@@ -8,7 +8,8 @@
 //! 6. **Output:** send, as far as sockets and budgets allow.
 //! 7. **Close:** remove finished connections. Slots are freed only here, so no event of this turn
 //!    can reach the next connection in a slot.
-//! 8. **Work ahead:** while clients handle their responses, prepare the next turn.
+//! 8. **Work ahead:** while clients handle their responses, read and execute the requests of bulk
+//!    connections, which a later turn flushes. Then verify old records for coming fetches.
 //!
 //! The event loop (`event_loop.rs`, or the simulation) polls, reads the clocks and accepts; the
 //! rest is here. The flush precedes the output, so all clients of a turn share one sync, and no
@@ -48,6 +49,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     fn set_time(&mut self, now: Now) {
         self.now = now;
+        // How long the process was stopped or the machine slept. No client times out for that.
         let absence = self.clock.absence();
         self.broker.note_absence(now, absence);
         self.broker.sample_history(now.mono);
@@ -80,6 +82,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.broker.wake_members();
         self.wake_sessions();
         self.release_output();
+        // Background work waits for deferred appends, whose sync begins as soon as it is due.
         if self.is_tick_due() && !self.broker.has_deferred() {
             // Background work may sync too, and the responses need not wait for that.
             if self.broker.slow_sync_time().is_some() {
@@ -88,6 +91,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.broker.tick(&*self.clock);
         }
         if self.broker.refusals_deadline().is_some() {
+            // Logs the warnings about refused requests that were delayed until now.
             self.broker.log_missing(self.now.mono);
         }
         self.broker.end_turn();

@@ -26,18 +26,18 @@ pub(super) struct Wakeups {
     /// peer.
     retries: VecDeque<ConnectionId>,
     /// Whether the broker may have more sessions to wake.
-    is_unfinished: bool,
+    broker_has_more: bool,
 }
 
 /// What wakeups may still produce in this turn.
 #[derive(Debug)]
-struct Budget {
+struct WakeBudget {
     events: usize,
     work: work::Budget,
     bytes: u64,
 }
 
-impl Budget {
+impl WakeBudget {
     fn of_turn() -> Self {
         Self {
             events: EVENTS_PER_TURN,
@@ -57,9 +57,9 @@ impl Budget {
 }
 
 impl Wakeups {
-    /// Whether a budget stopped the last slice.
-    pub(super) fn is_unfinished(&self) -> bool {
-        self.is_unfinished || !self.retries.is_empty()
+    /// Whether the next turn has sessions to wake.
+    pub(super) fn has_work(&self) -> bool {
+        self.broker_has_more || !self.retries.is_empty()
     }
 
     /// Wakes a session again that waited for memory or for the next budget.
@@ -81,17 +81,17 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(super) fn wake_sessions(&mut self) {
         // Each kind has its own budget: lagging streams must not make a long poll miss its
         // deadline.
-        let mut budget = Budget::of_turn();
+        let mut budget = WakeBudget::of_turn();
         let earlier = self.wakeups.retries.len();
-        self.wakeups.is_unfinished = true;
+        self.wakeups.broker_has_more = true;
         while !budget.is_spent() {
             let Some(id) = self.broker.next_ready(self.now) else {
-                self.wakeups.is_unfinished = false;
+                self.wakeups.broker_has_more = false;
                 break;
             };
             self.wake(id, &mut budget);
         }
-        let mut budget = Budget::of_turn();
+        let mut budget = WakeBudget::of_turn();
         for _ in 0..earlier {
             // The rest keep their places, so that each gets its turn.
             let Some(id) = self.wakeups.retries.pop_front_if(|_| !budget.is_spent()) else {
@@ -103,7 +103,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Wakes a session until it waits again, or the budget is spent.
-    fn wake(&mut self, id: ConnectionId, budget: &mut Budget) {
+    fn wake(&mut self, id: ConnectionId, budget: &mut WakeBudget) {
         let Some((slot, connection, memory)) = self.table.find_with_memory(id) else {
             return;
         };
@@ -113,6 +113,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             let session = &mut connection.session;
             while session.is_waiting() && connection.stage == Stage::Serving {
                 // A consumer learns of a change of its partitions even while it gets no records.
+                // A stream pauses while its peer has too much unread output, or is over its quota.
                 let is_paused = session.holds_stream(&mut self.broker.gate(self.now));
                 if (is_paused || session.needs_memory()) && !self.broker.has_notice(id) {
                     connection.is_stream_paused |= is_paused;
