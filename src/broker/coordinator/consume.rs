@@ -54,13 +54,16 @@ impl<F: Fs> Coordinator<'_, F> {
             .waiters
             .park(connection, Wait::Consume(Vec::new()), None);
         self.groups.drop_empty_metadata(consume.group);
-        let is_replacement = self.remove_former_connection(subscription, connection);
+        let inherited = self.remove_former_connection(subscription, connection);
         self.groups.join(connection, subscription, consume);
         if let Some(member) = self.groups.member_mut(connection) {
             member.isolation = reader.isolation;
         }
-        // A replacement takes no partition from a live member, so it has no ACKs to wait for.
-        if !is_replacement && self.groups.start_drain(subscription, connection, now.mono) {
+        if !inherited.is_empty() {
+            let (keys, turn) = (self.store.partition_keys(&topic), self.store.turn);
+            let changed = self.groups.inherit(connection, &inherited, keys, turn);
+            self.begin_assignments(subscription, changed);
+        } else if self.groups.start_drain(subscription, connection, now.mono) {
             self.renew_deadline(connection);
         } else {
             self.rebalance(subscription, JOINED);
@@ -69,23 +72,28 @@ impl<F: Fs> Coordinator<'_, F> {
         Ok(Outcome::Streaming(Response::Consuming))
     }
 
-    /// Removes the member that a joining consumer was before it reconnected, and returns whether
-    /// there was one. A proxy can keep that connection open long after the consumer has lost it.
-    /// The caller rebalances.
+    /// Removes the member that a joining consumer was before it reconnected, and returns its
+    /// partitions. A proxy can keep that connection open long after the consumer has lost it.
     fn remove_former_connection(
         &mut self,
         subscription: SubscriptionId,
         connection: ConnectionId,
-    ) -> bool {
+    ) -> Vec<u32> {
         let Some(former) = self.groups.former_connection(subscription, connection) else {
-            return false;
+            return Vec::new();
         };
+        let held = self
+            .groups
+            .member(former)
+            .into_iter()
+            .flat_map(|it| &it.held);
+        let numbers = held.map(|it| it.number).collect();
         let error = not_assigned("the CONSUME ended: another connection joined with its token");
         self.store.waiters.end_one(former, error);
         self.groups
             .leave(former, Leave::Reconnected, self.store.turn);
         self.groups.give_up(former, self.store.turn);
-        true
+        numbers
     }
 
     /// Takes a consumer out of its group, if it is in one.
@@ -112,6 +120,11 @@ impl<F: Fs> Coordinator<'_, F> {
         let changed = self
             .groups
             .rebalance(subscription, keys, reason, self.store.turn);
+        self.begin_assignments(subscription, changed);
+    }
+
+    /// Lets the members whose partitions have changed read the new ones.
+    fn begin_assignments(&mut self, subscription: SubscriptionId, changed: Vec<ConnectionId>) {
         for &connection in &changed {
             self.set_starts(subscription, connection);
         }

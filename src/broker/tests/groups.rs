@@ -4,6 +4,7 @@ mod begins;
 mod drain;
 mod expiry;
 mod gone;
+mod replacement;
 mod underway;
 
 use super::*;

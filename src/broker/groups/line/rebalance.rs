@@ -13,7 +13,7 @@ use crate::api::{AckMode, ConnectionId, Consume, ErrorCode, PartitionKey, Reques
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::broker::groups::events::LeaveReason;
-use crate::broker::groups::ownership::Assignor;
+use crate::broker::groups::ownership::{Assignor, Move};
 use crate::broker::groups::{Groups, Leave, Member, Part, SubscriptionId, events};
 
 impl Groups {
@@ -168,9 +168,57 @@ impl Groups {
             .iter()
             .filter_map(|connection| Some((self.members.get(connection)?.id, *connection)));
         ownership.subscribe(members, [((), count)].into());
+        let moves = ownership.assign(Assignor::Uniform);
+        self.apply_moves(id, keys, moves, turn)
+    }
+
+    /// Gives a new member the partitions of the one that it replaces, and moves no others. Returns
+    /// the members whose partitions change.
+    pub(in crate::broker) fn inherit(
+        &mut self,
+        connection: ConnectionId,
+        numbers: &[u32],
+        keys: &[PartitionKey],
+        turn: u64,
+    ) -> Vec<ConnectionId> {
+        let Some(member) = self.members.get(&connection) else {
+            return Vec::new();
+        };
+        let (id, heir) = (member.subscription, (member.id, connection));
+        let Some(subscription) = self.subscriptions.get_mut(id.0) else {
+            return Vec::new();
+        };
+        let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
+        let ownership = &mut subscription.ownership;
+        ownership.subscribe([heir], [((), count)].into());
+        let mut moves = Vec::new();
+        for &number in numbers {
+            let (partition, from, to) = (((), number), None, Some(heir));
+            ownership.set_target(partition, to);
+            moves.push(Move {
+                partition,
+                from,
+                to,
+            });
+        }
+        self.apply_moves(id, keys, moves, turn)
+    }
+
+    /// Makes the members hold their new targets. Returns the members whose partitions change.
+    fn apply_moves(
+        &mut self,
+        id: SubscriptionId,
+        keys: &[PartitionKey],
+        moves: Vec<Move<(ConsumeId, ConnectionId), ()>>,
+        turn: u64,
+    ) -> Vec<ConnectionId> {
+        let Some(subscription) = self.subscriptions.get_mut(id.0) else {
+            return Vec::new();
+        };
+        let ownership = &mut subscription.ownership;
         let mut changed = BTreeSet::new();
         let mut sent: Vec<(u32, (ConnectionId, ConsumeId), Sent)> = Vec::new();
-        for moved in ownership.assign(Assignor::Uniform) {
+        for moved in moves {
             let ((), number) = moved.partition;
             let index = number as usize;
             let Some((part, key)) = subscription.parts.get_mut(index).zip(keys.get(index)) else {
