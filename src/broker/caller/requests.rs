@@ -39,8 +39,10 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    /// Sets the token of the connection's next CONSUME, which replaces a member with the same one.
+    /// Sets the token of the connection's next CONSUME, which replaces a member of the same user
+    /// with the same token.
     pub(crate) fn set_token(&mut self, token: Option<u64>) {
+        let token = token.map(|it| (self.identity().principal.name().into(), it));
         let connection = self.connection();
         self.own_state().groups.set_token(connection, token);
     }

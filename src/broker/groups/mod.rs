@@ -134,6 +134,9 @@ pub(super) enum Leave {
     Reconnected,
 }
 
+/// A user's name and the `token=` of a CONSUME, which identify a consumer across connections.
+pub(super) type Token = (Box<str>, u64);
+
 /// The groups and offsets that the current request deletes. Empty between requests.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
@@ -158,7 +161,7 @@ pub(super) struct Groups {
     /// The names of connections that consume or may begin to.
     names: HashMap<ConnectionId, Box<str>>,
     /// `token=` of each connection's last CONSUME.
-    tokens: HashMap<ConnectionId, u64>,
+    tokens: HashMap<ConnectionId, Token>,
     /// The committed offsets of all groups, with members or without.
     pub(super) committed: Committed,
     /// Kafka groups whose members assign the partitions.

@@ -14,7 +14,7 @@ use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::broker::groups::events::LeaveReason;
 use crate::broker::groups::ownership::{Assignor, Move};
-use crate::broker::groups::{Groups, Leave, Member, Part, SubscriptionId, events};
+use crate::broker::groups::{Groups, Leave, Member, Part, SubscriptionId, Token, events};
 
 impl Groups {
     /// Fails if a group cannot have a subscription of so many partitions.
@@ -38,7 +38,7 @@ impl Groups {
         Err(CONSUME_PARTITIONS.refuse(ErrorCode::BadArgument))
     }
 
-    pub(in crate::broker) fn set_token(&mut self, connection: ConnectionId, token: Option<u64>) {
+    pub(in crate::broker) fn set_token(&mut self, connection: ConnectionId, token: Option<Token>) {
         match token {
             Some(token) => self.tokens.insert(connection, token),
             None => self.tokens.remove(&connection),
