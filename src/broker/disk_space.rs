@@ -140,7 +140,9 @@ impl<F: Fs> Store<F> {
         read: &ReadOffsets,
         needed: u64,
     ) -> Option<String> {
-        let keys = topics.iter().flat_map(|(_, topic)| &topic.partitions);
+        // A permanent topic is kept for readers that come later.
+        let expiring = topics.iter().filter(|(_, topic)| !self.is_permanent(topic));
+        let keys = expiring.flat_map(|(_, topic)| &topic.partitions);
         let trims = keys.filter_map(|&key| {
             let offset = *read.get(&key)?;
             let freed = self.log(key)?.retention().bytes_freed_by_trim(offset);

@@ -116,16 +116,18 @@ fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
 
 #[test]
 fn a_trim_of_read_records_is_advised_alone_if_it_frees_enough() {
-    let cases: [(&[i64], _); 4] = [
-        (&[8], "--before 8 --dry-run read/0"),
-        (&[8, 5], "--before 5 --dry-run read/0"),
-        (&[8, 0], "--before -6 --dry-run unread"),
-        (&[], "--before -6 --dry-run unread"),
+    let cases: [(&[i64], _, _); 5] = [
+        (&[8], "7d", "--before 8 --dry-run read/0"),
+        (&[8, 5], "7d", "--before 5 --dry-run read/0"),
+        (&[8, 0], "7d", "--before -6 --dry-run unread"),
+        (&[], "7d", "--before -6 --dry-run unread"),
+        (&[8], "-1", "--before -6 --dry-run unread"),
     ];
-    for (commits, expected) in cases {
+    for (commits, retention, expected) in cases {
         let mut rig = Rig::new(FsyncPolicy::Always);
         for (topic, records) in [("unread", 12), ("read", 8)] {
-            rig.create(topic, 1, &[("segment.bytes", "65536")]);
+            let configs = [("segment.bytes", "65536"), ("retention.ms", retention)];
+            rig.create(topic, 1, &configs);
             for _ in 0..records {
                 rig.put(topic, &"x".repeat(40_000));
             }

@@ -20,7 +20,7 @@ pub(super) fn is_complete<F: Fs>(log: &Log<F>) -> bool {
 }
 
 impl<F: Fs> Store<F> {
-    fn is_permanent(&self, topic: &Topic) -> bool {
+    pub(in crate::broker) fn is_permanent(&self, topic: &Topic) -> bool {
         !is_internal(&topic.name) && self.in_force(Some(&topic.overrides)).is_permanent()
     }
 
