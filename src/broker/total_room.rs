@@ -14,15 +14,15 @@ const ADVISED_PERCENT: u64 = 60;
 impl<F: Fs> Store<F> {
     /// Call it at startup, once the logs are open.
     pub(super) fn announce_oversized_total(&self) {
-        if let Some((_, room)) = self.room_below_total() {
-            log::warn!("{}", self.describe_oversized_total(room));
+        if let Some((used, room)) = self.room_below_total() {
+            log::warn!("{}", self.describe_oversized_total(used, room));
         }
     }
 
     /// A generous limit is harmless while most of the room is free.
     pub(super) fn oversized_total_warning(&self) -> Option<String> {
         let (used, room) = self.room_below_total()?;
-        (used >= room / 2).then(|| self.describe_oversized_total(room))
+        (used >= room / 2).then(|| self.describe_oversized_total(used, room))
     }
 
     /// The bytes of all logs and the most that they can reach, if that is less than the limit.
@@ -37,16 +37,18 @@ impl<F: Fs> Store<F> {
         (room < limit).then_some((used, room))
     }
 
-    fn describe_oversized_total(&self, room: u64) -> String {
-        let remedy = match (room / 100 * ADVISED_PERCENT) >> 20 {
-            0 => String::new(),
-            mebibytes => format!(
-                ", or choose a limit that fits, such as {mebibytes}MiB; the oldest records above it are then deleted"
-            ),
+    /// Names no limit below `used`, because another program may fill the disk only for a moment.
+    fn describe_oversized_total(&self, used: u64, room: u64) -> String {
+        let mebibytes = (room / 100 * ADVISED_PERCENT) >> 20;
+        let example = if mebibytes << 20 > used {
+            format!(", such as {mebibytes}MiB")
+        } else {
+            String::new()
         };
         format!(
             "--retention-total-bytes is {}, but the disk has room for only {} of topics, so writes \
-             will fail before the limit deletes anything. Add space{remedy}",
+             will fail before the limit deletes anything. Add space, or choose a limit that fits\
+             {example}; the oldest records above it are then deleted",
             format_bytes(self.settings.retention_total_bytes),
             format_bytes(room)
         )

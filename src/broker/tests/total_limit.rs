@@ -152,7 +152,7 @@ fn a_limit_that_the_disk_cannot_hold_raises_a_warning_once_half_the_room_is_used
             }
             let warning = rig.warning("retention_total_room");
             assert_eq!(warning.is_some(), is_half_used && !fits, "{warning:?}");
-            assert!(warning.is_none_or(|it| it.contains("such as 1MiB")));
+            assert!(warning.is_none_or(|it| !it.contains("such as")));
         }
     }
 }

@@ -54,7 +54,9 @@ impl<F: Fs> Store<F> {
         let topics: Vec<_> = topics.collect();
         let is_growing = |log: &Log<F>| {
             let last_append_ms = log.retention().arrival_ms_of(log.high_watermark() - 1);
-            log.bytes() > 0 && now.wall_ms.saturating_sub(last_append_ms) <= GROWING_MS
+            // A client that trims its topic, as Kafka Streams does, keeps it small.
+            let is_untrimmed = log.bytes() > 0 && log.log_start_offset() == 0;
+            is_untrimmed && now.wall_ms.saturating_sub(last_append_ms) <= GROWING_MS
         };
         let at_risk = topics
             .iter()
@@ -63,8 +65,8 @@ impl<F: Fs> Store<F> {
         logs.any(is_growing).then(|| {
             format!(
                 "--retention-total-bytes spares topics with an unlimited retention.ms only up to a \
-                 sixteenth of the limit together. They have used 80% of that and still grow, so {} \
-                 will lose records. To keep them, raise the limit",
+                 sixteenth of the limit together. They have used 80% of that and were written within a \
+                 day; if they keep growing, {} will lose records. To keep them, raise the limit",
                 at_risk.name
             )
         })
