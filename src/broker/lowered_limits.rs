@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::configs::{InForce, Lowered};
+use super::configs::{InForce, Lowered, keys};
 use super::registry::is_internal;
 use super::store::Store;
 use super::warnings::{format_bytes, value_in_words};
@@ -56,25 +56,25 @@ struct Forecast {
 }
 
 impl Forecast {
-    fn includes(&self, limit: &Lowered) -> bool {
-        match limit.name {
-            TOTAL_BYTES => self.bytes > 0,
-            _ => self.records > 0,
-        }
-    }
-
     fn describe(&self) -> String {
         let amount = match (self.records, format_bytes(self.bytes)) {
-            (0, bytes) => format!("about {bytes} of the oldest records"),
+            (0, bytes) => format!("at least {bytes} of records"),
             (records, _) if self.bytes == 0 => counted(records, "record"),
-            (records, bytes) => format!("{}, and up to {bytes} more,", counted(records, "record")),
+            (records, bytes) => format!(
+                "{}, and more for an excess of {bytes},",
+                counted(records, "record")
+            ),
         };
         let names: Vec<_> = self.topics.iter().take(NAMED_TOPICS).cloned().collect();
         let others = match self.topics.len() - names.len() {
             0 => String::new(),
             count => format!(" and {}", counted(count, "more topic")),
         };
-        format!("{amount} from {}{others}", names.join(", "))
+        let caution = match self.bytes {
+            0 => "",
+            _ => " (whole segments go, so possibly all records)",
+        };
+        format!("{amount} from {}{others}{caution}", names.join(", "))
     }
 }
 
@@ -93,39 +93,56 @@ impl<F: Fs> Store<F> {
         if state.limits.is_empty() || state.first_deletion.is_some() {
             return;
         }
-        let (mut limits, at_ms) = (state.limits.clone(), state.horizon_ms.max(now.wall_ms));
+        let (limits, at_ms) = (state.limits.clone(), state.horizon_ms.max(now.wall_ms));
         let mut forecast = Forecast::default();
-        self.add_expired_records(&limits, at_ms, &mut forecast);
+        for (topic, records) in self.kept_by_undoing([&[], &limits], at_ms) {
+            forecast.records += records;
+            forecast.topics.insert(topic);
+        }
         if let Some(earlier) = limits.iter().find_map(Lowered::earlier_total) {
             self.add_excess_bytes(earlier, &mut forecast);
         }
-        limits.retain(|limit| forecast.includes(limit));
+        let mut harmful = limits.clone();
+        harmful.retain(|limit| match limit.name {
+            TOTAL_BYTES => forecast.bytes > 0,
+            _ => forecast.records > 0 && self.deletes_records(*limit, &limits, at_ms),
+        });
         let state = &mut self.stored_settings.lowered;
-        (state.limits, state.forecast) = (limits, forecast);
+        (state.limits, state.forecast) = (harmful, forecast);
     }
 
-    fn add_expired_records(&mut self, limits: &[Lowered], at_ms: i64, forecast: &mut Forecast) {
-        let defaults = self.in_force_for_deletion(None).broker;
-        let earlier_defaults = defaults.clone().before(limits);
-        let mut changed = Vec::new();
+    /// Whether one of the lowered `limits` deletes records, either alone or beside the others.
+    fn deletes_records(&mut self, limit: Lowered, limits: &[Lowered], at_ms: i64) -> bool {
+        let mut others = limits.to_vec();
+        others.retain(|it| it.name != limit.name);
+        !self.kept_by_undoing([&others, limits], at_ms).is_empty()
+            || !self.kept_by_undoing([&[], &[limit]], at_ms).is_empty()
+    }
+
+    /// The records of each topic that expire if only the first changes are undone, but not if the
+    /// second ones are.
+    fn kept_by_undoing(&mut self, changes: [&[Lowered]; 2], at_ms: i64) -> Vec<(String, u64)> {
+        let current = self.in_force_for_deletion(None).broker;
+        let defaults = changes.map(|undone| current.clone().before(undone));
+        let mut affected = Vec::new();
         for topic in self.topics.iter().filter(|it| !is_internal(&it.name)) {
-            let current = self.in_force_for_deletion(Some(&topic.overrides));
-            let earlier = InForce {
-                broker: &earlier_defaults,
+            let [first, second] = defaults.each_ref().map(|broker| InForce {
+                broker,
                 topic: Some(&topic.overrides),
-            };
-            if current.log_config() != earlier.log_config() {
-                let settings = [current.log_settings(), earlier.log_settings()];
-                changed.push((topic.name.to_string(), topic.partitions.clone(), settings));
+            });
+            if first.log_config() != second.log_config() {
+                let settings = [first.log_settings(), second.log_settings()];
+                affected.push((topic.name.to_string(), topic.partitions.clone(), settings));
             }
         }
-        for (name, keys, settings) in changed {
-            let [current, earlier] = settings.map(|it| self.expired_records(&keys, it, at_ms));
-            if current > earlier {
-                forecast.records += current - earlier;
-                forecast.topics.insert(name);
+        let mut kept = Vec::new();
+        for (name, keys, settings) in affected {
+            let [first, second] = settings.map(|it| self.expired_records(&keys, it, at_ms));
+            if first > second {
+                kept.push((name, first - second));
             }
         }
+        kept
     }
 
     fn expired_records(&mut self, keys: &[PartitionKey], settings: LogSettings, at_ms: i64) -> u64 {
@@ -184,27 +201,42 @@ impl<F: Fs> Store<F> {
         if state.limits.is_empty() || elapsed > Some(AFTERMATH) {
             return None;
         }
-        let (mut changes, mut flags) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
         for limit in &state.limits {
-            let [earlier, value] = limit.values();
-            flags.push(flag(limit.name, &earlier));
-            let [earlier, value] = [earlier, value].map(|it| limit_in_words(limit.name, it));
+            let [earlier, value] = limit.values().map(|it| limit_in_words(limit.name, it));
             changes.push(format!("{} from {earlier} to {value}", limit.name));
         }
-        let (changes, flags) = (changes.join(" and "), flags.join(" "));
+        let (changes, remedy) = (changes.join(" and "), remedy(&state.limits));
         let loss = state.forecast.describe();
         Some(match elapsed {
             None => format!(
                 "this start changes {changes}, so retention is about to delete {loss}. To keep \
-                 them, restart now with `{flags}`"
+                 them, {remedy}"
             ),
             Some(elapsed) => format!(
                 "this start changed {changes}, so {} ago retention began to delete {loss}. If that \
-                 was a mistake, restart with `{flags}`; only a backup has the deleted records",
+                 was a mistake, {remedy}; only a backup has the deleted records",
                 span(elapsed)
             ),
         })
     }
+}
+
+/// Offers no flag for the policy, which would also compact the topics that were created since.
+fn remedy(limits: &[Lowered]) -> String {
+    let is_policy = |limit: &&Lowered| limit.name == keys::CLEANUP_POLICY.name();
+    let (policy, others): (Vec<&Lowered>, Vec<&Lowered>) = limits.iter().partition(is_policy);
+    let flags = others.iter().map(|it| flag(it.name, &it.values()[0]));
+    let flags = flags.collect::<Vec<_>>().join(" ");
+    let steps = [
+        (!others.is_empty()).then(|| format!("restart now with `{flags}`")),
+        (!policy.is_empty()).then(|| "give these topics their own cleanup.policy".to_owned()),
+    ];
+    steps
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(" and ")
 }
 
 fn limit_in_words(name: &str, value: String) -> String {

@@ -50,13 +50,13 @@ fn a_mistyped_limit_warns_from_the_start_until_15_minutes_after_the_deletion() {
             ("total", "200000000"),
             "200000",
             "from 190.7 MiB to 195.3 KiB",
-            "about 29",
+            "at least 29",
         ),
         (
             ("total", "0"),
             "200000",
             "from unlimited to 195.3 KiB",
-            "about 29",
+            "at least 29",
         ),
     ];
     for (earlier, value, change, loss) in cases {
@@ -139,4 +139,34 @@ fn the_warning_ends_at_the_next_check_if_the_topic_gets_its_own_limit() {
     rig.later(FIRST_CHECK);
     assert_eq!(rig.warning(KIND), None);
     assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
+}
+
+#[test]
+fn only_a_limit_that_deletes_is_named_and_never_a_flag_for_the_policy() {
+    let restart_with = |rig: &Rig, limits: &[Limit]| {
+        let mut settings = settings(FsyncPolicy::Always);
+        settings.configs = limits.iter().map(|&(k, v)| (k.into(), v.into())).collect();
+        Rig::start_at(rig.mem.kill(), settings, rig.now().wall_ms).unwrap()
+    };
+    let lowered = [
+        ("cleanup.policy", "delete"),
+        ("retention.bytes", "1GB"),
+        ("retention.ms", "3m"),
+    ];
+    let flag = "restart now with `--config retention.ms=604800000`";
+    let cases: [(&[Limit], _); 2] = [
+        (&[lowered[0]], ""),
+        (&[], " and give these topics their own cleanup.policy"),
+    ];
+    for (configs, more) in cases {
+        let mut rig = restart(
+            &Rig::new(FsyncPolicy::Always),
+            ("cleanup.policy", "compact"),
+        );
+        rig.create("t", 1, configs);
+        rig.put_keyed("t", "k", Some("x"));
+        rig.later(60 * MINUTE);
+        let warning = restart_with(&rig, &lowered).warning(KIND).unwrap();
+        assert!(warning.ends_with(&format!("{flag}{more}")), "{warning}");
+    }
 }
