@@ -108,7 +108,7 @@ fn the_advised_restart_keeps_the_records_and_ends_the_warning() {
 
 #[test]
 fn a_lower_limit_that_deletes_nothing_raises_no_warning() {
-    let cases: [(Limit, &str, &[(&str, &str)]); 4] = [
+    let cases: [(Limit, &str, &[Limit]); 4] = [
         (QUARTER, "30d", &[]),
         (QUARTER, "3m", &[("retention.ms", "1d")]),
         (("total", "200000000"), "2000000", &[]),

@@ -76,7 +76,8 @@ fn a_join_does_not_wait_if_either_has_the_default_or_largest_window_or_ack_wait(
         ..AHEAD
     };
     for other in [CONSUME, unlimited, Consume { ack_wait, ..AHEAD }] {
-        for mut rig in [joined_by(other, AHEAD), joined_by(AHEAD, other)] {
+        for (alice, bob) in [(other, AHEAD), (AHEAD, other)] {
+            let mut rig = joined_by(alice, bob);
             assert_eq!(given(&mut rig, BOB), (0..800).collect::<Vec<_>>());
         }
     }
