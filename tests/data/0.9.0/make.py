@@ -37,7 +37,8 @@ def write_standby() -> None:
 
 with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):
     write_omitted()
-    write_standby()
     earlier.shrink()
+    # Not shrunk, because a takeover without the store checks each of its files.
+    write_standby()
     for folder in ("omitted", "standby"):
         shutil.copytree(folder, HERE / folder)
