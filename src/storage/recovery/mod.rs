@@ -11,7 +11,7 @@
 //! - Other damage stays in place and is reported. Only `repair` removes it.
 //! - The offset of a durable record is never assigned again.
 //!
-//! `open.rs` first has the journal replayed. Then read [`Opening::run`], and its steps:
+//! `open.rs` first has the journal replayed. Then read `Opening::run`, and its steps:
 //!
 //! | File | Job |
 //! |---|---|
