@@ -295,8 +295,7 @@ impl ReadAt for DiskFile {
     }
 
     fn is_cached(&self, range: Range<u64>) -> bool {
-        let probe = &mut self.read_ahead.borrow_mut().probe;
-        range.is_empty() || probe.is_cached(&self.file, range).unwrap_or(false)
+        range.is_empty() || self.read_ahead.borrow_mut().is_cached(&self.file, range)
     }
 
     fn expect_reads(&self, range: Range<u64>, next_bytes: u64) {

@@ -42,7 +42,7 @@ impl Stream {
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
     streams: Vec<Stream>,
-    pub(super) probe: Probe,
+    probe: Probe,
     /// How often pages were evicted before these streams sent them. Each time halves the lead, because memory is too short for it.
     evictions: u32,
     /// The pages that the thread could not read, by number, with its latest attempt.
@@ -54,9 +54,12 @@ impl ReadAhead {
     pub(super) fn is_resident(&mut self, file: &SharedFile, range: Range<u64>) -> io::Result<bool> {
         let found = self.find(range.start);
         if let Some(stream) = found.and_then(|index| self.streams.get_mut(index)) {
+            // A second lead keeps the disk busy while this range is sent. A reader that has not
+            // moved yet gets none, because it would delay the other partitions of its first fetch.
+            let has_moved = stream.requested.start < range.start;
+            let leads = if has_moved { 2 } else { 1 };
             stream.requested.start = range.start;
-            // The second lead keeps the disk busy while this range is sent.
-            stream.request_until(file, range.end.saturating_add(2 * stream.lead));
+            stream.request_until(file, range.end.saturating_add(leads * stream.lead));
             if stream.cursor.position() < range.end.saturating_add(stream.lead) {
                 return Ok(false);
             }
@@ -76,12 +79,29 @@ impl ReadAhead {
     pub(super) fn expect_reads(&mut self, file: &SharedFile, range: Range<u64>, next_bytes: u64) {
         let found = self.find(range.start);
         let lead = next_bytes.min(LEAD_BYTES_MAX).unbounded_shr(self.evictions);
-        let last = (range.end + lead).saturating_sub(1);
+        let end = range.end + lead;
         if let Some(stream) = found.and_then(|index| self.streams.get_mut(index)) {
             stream.lead = lead;
-        } else if matches!(self.probe.is_cached(file, last..last + 1), Ok(false)) {
-            self.start(file, range.start..range.start + 2 * lead, lead);
+            stream.request_until(file, end);
+            return;
         }
+        // The first byte is probed first, for the reason that `is_cached` gives.
+        let mut is_missing = |at| matches!(self.probe.is_cached(file, at..at + 1), Ok(false));
+        if is_missing(range.start) || is_missing(end.saturating_sub(1)) {
+            self.start(file, range.start..end, lead);
+        }
+    }
+
+    /// See [`ReadAt::is_cached`](crate::fs::ReadAt::is_cached).
+    ///
+    /// Bytes ahead of the thread are not probed. A probe that misses starts a small read, after
+    /// which the kernel no longer sees a sequential reader, and loads the file at half the speed.
+    pub(super) fn is_cached(&mut self, file: &SharedFile, range: Range<u64>) -> bool {
+        let is_loading = |stream: &Stream| {
+            let loaded = stream.cursor.position();
+            loaded < stream.requested.end.min(range.end) && stream.requested.contains(&range.start)
+        };
+        !self.streams.iter().any(is_loading) && self.probe.is_cached(file, range).unwrap_or(false)
     }
 
     /// Fails at once where the thread has failed, because a disk takes seconds to do so. The thread
@@ -169,8 +189,30 @@ mod tests {
         drop(pause);
         let _pause = Queue::ReadAhead.drain_and_pause();
         assert!(ahead.is_resident(&file, 0..STEP).unwrap());
-        assert!(ahead.is_resident(&file, STEP..2 * STEP).unwrap());
-        assert!(!ahead.is_resident(&file, 2 * STEP..3 * STEP).unwrap());
+        assert!(!ahead.is_resident(&file, STEP..2 * STEP).unwrap());
+    }
+
+    #[test]
+    fn a_stream_loads_one_fetch_ahead_until_its_reader_moves_and_then_two() {
+        let (file, mut ahead) = (file_of_ten_steps(), ReadAhead::default());
+        ahead.start(&file, 0..STEP, STEP);
+        let ends = [0, 0, STEP].map(|start| {
+            ahead.is_resident(&file, start..start + STEP).unwrap();
+            ahead.streams.first().unwrap().requested.end / STEP
+        });
+        assert_eq!(ends, [2, 2, 4]);
+    }
+
+    #[test]
+    fn bytes_ahead_of_the_thread_count_as_missing_without_a_probe() {
+        let (file, mut ahead) = (file_of_ten_steps(), ReadAhead::default());
+        let pause = Queue::ReadAhead.drain_and_pause();
+        ahead.start(&file, 0..2 * STEP, 0);
+        assert!(!ahead.is_cached(&file, STEP..2 * STEP));
+        assert!(ahead.is_cached(&file, 2 * STEP..3 * STEP));
+        drop(pause);
+        let _pause = Queue::ReadAhead.drain_and_pause();
+        assert!(ahead.is_cached(&file, STEP..3 * STEP));
     }
 
     #[test]
