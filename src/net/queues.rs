@@ -36,6 +36,7 @@ impl SlotSet {
     }
 
     /// Returns whether the slot was missing.
+    #[inline]
     pub(super) fn insert(&mut self, slot: usize) -> bool {
         !replace_at(&mut self.0, slot, true)
     }
@@ -203,9 +204,15 @@ fn replace_at<V: Copy + Default>(values: &mut Vec<V>, slot: usize, value: V) -> 
     if let Some(old) = values.get_mut(slot) {
         return std::mem::replace(old, value);
     }
+    grow_to(values, slot, value);
+    V::default()
+}
+
+#[cold]
+#[inline(never)]
+fn grow_to<V: Copy + Default>(values: &mut Vec<V>, slot: usize, value: V) {
     values.resize(slot, V::default());
     values.push(value);
-    V::default()
 }
 
 #[cfg(test)]

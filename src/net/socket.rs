@@ -11,6 +11,7 @@ use std::time::Duration;
 use mio::net::{TcpStream, UnixStream};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
+use rustix::net::RecvFlags;
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::addr::UNIX_PREFIX;
@@ -116,7 +117,9 @@ pub(crate) fn keepalive() -> TcpKeepalive {
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        (&*SockRef::from(&*self)).read(buffer)
+        // Unlike libc's `recv`, this has no code for cancelling threads.
+        let (len, _) = rustix::net::recv(&*self, buffer, RecvFlags::empty())?;
+        Ok(len)
     }
 }
 

@@ -46,10 +46,16 @@ impl Expiry {
     }
 
     /// Returns the most urgent validity if a check was due; zeros without a certificate.
+    #[inline]
     pub(super) fn check(&mut self, files: &mut IdentityFiles, now: Now) -> Option<Validity> {
-        if self.next_deadline(files).is_none_or(|at| now.mono < at) {
+        if self.next_deadline(files)? > now.mono {
             return None;
         }
+        self.check_now(files, now)
+    }
+
+    #[cold]
+    fn check_now(&mut self, files: &mut IdentityFiles, now: Now) -> Option<Validity> {
         self.check_at = now.mono + CHECK_INTERVAL;
         let days_left = |validity: Validity| {
             let left_ms = validity.expiry_ms.checked_sub(now.wall_ms.unsigned_abs());

@@ -121,7 +121,11 @@ impl<'a> Reader<'a> {
     }
 
     /// A length or count; `None` for null.
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "`is_string` is a constant in each caller"
+    )]
+    #[inline(always)]
     fn length(&mut self, is_string: bool) -> Result<Option<usize>, Fault> {
         let length = if self.flexible {
             i64::from(self.varint()?) - 1

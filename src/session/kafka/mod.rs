@@ -214,7 +214,10 @@ fn is_only_replica(replicas: &[i32], node_id: i32) -> bool {
 }
 
 fn throttle_time_ms(wait: Duration) -> i32 {
-    i32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)
+    // Every response has one, and a division of `as_nanos()` would be a call of 50 instructions.
+    let ms =
+        u128::from(wait.as_secs()) * 1000 + u128::from(wait.subsec_nanos().div_ceil(1_000_000));
+    i32::try_from(ms).unwrap_or(i32::MAX)
 }
 
 /// A time in milliseconds as requests have it; negative ones are none.
