@@ -57,7 +57,7 @@ pub(super) struct Connection<F: Fs, T> {
 /// The life of a connection. It only moves down this list, and may skip `Lingering`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    Serving,
+    Open,
     /// All output is sent, and our side is shut down. Input is discarded: closing a socket with
     /// unread input would reset the connection before the peer has read the last response.
     Lingering,
@@ -114,7 +114,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             session,
             stream: Stream::new(transport),
             peer,
-            stage: Stage::Serving,
+            stage: Stage::Open,
             socket: SocketState::new(),
             cold: None,
             delivery: Delivery::default(),
@@ -129,10 +129,10 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         self.socket.note_event(event);
         match self.stage {
             // A session that wants input finds a close by reading, after the remaining bytes.
-            Stage::Serving if !self.session.wants_input() => self.detect_closed_peer(),
+            Stage::Open if !self.session.wants_input() => self.detect_closed_peer(),
             // After EOF, no read reports a reset.
             Stage::Lingering if event.error => self.stage = Stage::Dead,
-            Stage::Serving | Stage::Lingering | Stage::Dead => {}
+            Stage::Open | Stage::Lingering | Stage::Dead => {}
         }
     }
 
@@ -142,17 +142,17 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     }
 
     /// Whether it is neither refused nor closing.
-    pub(super) fn is_served(&self) -> bool {
-        self.stage == Stage::Serving && !self.session.is_closing() && !self.session.is_refused()
+    pub(super) fn is_active(&self) -> bool {
+        self.stage == Stage::Open && !self.session.is_closing() && !self.session.is_refused()
     }
 
     /// Whether [`Self::read_input`] has something to do: a request that has already arrived can run,
     /// or the socket has bytes that are wanted.
     #[inline]
-    pub(super) fn wants_input(&self) -> bool {
+    pub(super) fn is_ready_for_input(&self) -> bool {
         match self.stage {
-            Stage::Serving => {
-                self.session.can_go_on() || self.socket.is_readable && self.awaits_bytes()
+            Stage::Open => {
+                self.session.can_go_on() || self.socket.is_readable && self.can_take_bytes()
             }
             Stage::Lingering => self.socket.is_readable,
             Stage::Dead => false,
@@ -160,18 +160,18 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     }
 
     /// Whether the session needs more bytes from the socket, and has the memory for them.
-    fn awaits_bytes(&self) -> bool {
+    fn can_take_bytes(&self) -> bool {
         self.session.wants_input() && !self.account.is_reserving
     }
 
     /// Whether [`Self::write_output`] has something to do, or the connection is ready to shut down.
     #[inline]
-    pub(super) fn wants_output(&self) -> bool {
-        let can_write = || self.socket.is_writable && !self.session.is_delayed();
+    pub(super) fn is_ready_for_output(&self) -> bool {
+        let can_write = || self.socket.is_writable && !self.session.is_output_delayed();
         match self.stage {
-            Stage::Serving if self.stream.has_queued_output() => can_write(),
-            Stage::Serving if self.session.backlog() == 0 => self.session.is_closing(),
-            Stage::Serving => can_write() && !self.awaits_page_cache(),
+            Stage::Open if self.stream.has_queued_output() => can_write(),
+            Stage::Open if self.session.backlog() == 0 => self.session.is_closing(),
+            Stage::Open => can_write() && !self.awaits_page_cache(),
             Stage::Lingering | Stage::Dead => false,
         }
     }
@@ -188,7 +188,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         turn: &mut Turn<'_, F>,
     ) {
         match self.stage {
-            Stage::Serving => {}
+            Stage::Open => {}
             Stage::Lingering => return self.discard_input(buffer),
             Stage::Dead => return,
         }
@@ -199,7 +199,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         }
         while buffer.received_bytes < buffer.budget
             && self.socket.is_readable
-            && self.awaits_bytes()
+            && self.can_take_bytes()
             && !turn.work.is_spent()
         {
             if is_account_stale {
@@ -214,7 +214,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             let read = self.read(buffer, limit);
             if let Some(info) = self.stream.take_tls_info() {
                 self.session.set_tls(info, &turn.gate);
-                self.session.note_admission(&mut turn.gate);
+                self.session.update_login_state(&mut turn.gate);
             }
             match read {
                 Ok(Some(0)) => self.session.end_of_input(turn),
@@ -328,15 +328,15 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     }
 
     /// Queues it for memory if the broker or the session held a response back.
-    pub(super) fn queue_if_limited(&mut self, memory: &mut Memory) {
-        if self.session.wants_memory() {
+    pub(super) fn queue_for_response_memory(&mut self, memory: &mut Memory) {
+        if self.session.has_withheld_response() {
             memory.queue_response(&mut self.account, self.session.id());
         }
     }
 
     /// Counts a periodic check, and returns the reason if the connection must be closed.
     pub(super) fn check_stall(&mut self, memory: &Memory) -> Option<&'static str> {
-        let awaits_peer = self.awaits_bytes() && !self.socket.is_readable;
+        let awaits_peer = self.can_take_bytes() && !self.socket.is_readable;
         if self
             .stall
             .check_partial(awaits_peer && self.session.has_partial_request())
@@ -364,7 +364,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// Ends a connection whose output is all sent. It lingers unless the peer has sent EOF and has
     /// received everything.
     pub(super) fn shut_down(&mut self, now: Duration) {
-        let is_finished = self.session.is_ended() && !self.has_undelivered_output();
+        let is_finished = self.session.has_peer_eof() && !self.has_undelivered_output();
         self.stage = if is_finished || self.stream.inner.shutdown().is_err() {
             Stage::Dead
         } else {
@@ -399,7 +399,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     fn detect_closed_peer(&mut self) {
         if self.socket.is_closed {
             self.stage = Stage::Dead;
-        } else if self.session.is_idle()
+        } else if self.session.waits_without_output()
             && self.socket.begin_probe()
             && let Err(error) = self.stream.probe()
         {
@@ -421,7 +421,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
 
     /// Whether a close could lose bytes in flight, or the `ack=auto` commit that follows them.
     fn has_undelivered_output(&self) -> bool {
-        self.session.has_receipts() || self.stream.in_flight_bytes() > 0
+        self.session.has_pending_auto_commits() || self.stream.in_flight_bytes() > 0
     }
 }
 

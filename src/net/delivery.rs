@@ -98,7 +98,7 @@ impl DeliveryChecks {
     ) {
         if !table.queues.auto_commit.contains(slot)
             && let Some(connection) = table.get_mut(slot)
-            && connection.session.has_receipts()
+            && connection.session.has_pending_auto_commits()
         {
             connection.delivery.progressed_at = now;
             table.queues.auto_commit.push(slot);
@@ -126,7 +126,7 @@ impl DeliveryChecks {
                 continue;
             };
             has_committed |= commit_delivered(connection, broker, now);
-            if connection.session.has_receipts() {
+            if connection.session.has_pending_auto_commits() {
                 if time_without_delivery(connection, now.mono) >= REVOCATION_WAIT_MAX {
                     broker.give_up(connection.session.id());
                 }
@@ -214,7 +214,7 @@ pub(super) fn commit_delivered<F: Fs>(
     broker: &mut Broker<F>,
     now: Now,
 ) -> bool {
-    if !connection.session.has_receipts() {
+    if !connection.session.has_pending_auto_commits() {
         return false;
     }
     let id = connection.session.id();

@@ -175,7 +175,7 @@ impl Memory {
         };
         self.unauthenticated =
             self.unauthenticated - std::mem::replace(&mut account.unauthenticated, held) + held;
-        if session.needs_memory() {
+        if session.is_blocked_on_memory() {
             self.queue_response(account, session.id());
         }
     }
@@ -310,7 +310,7 @@ impl Account {
         self.response = Response::Granted;
     }
 
-    pub(super) fn end_grant(&mut self) {
+    pub(super) fn end_response_grant(&mut self) {
         if self.response == Response::Granted {
             self.response = Response::NotQueued;
         }

@@ -91,7 +91,7 @@ impl Refused {
         }
     }
 
-    /// When [`Refused::end`] has something to do.
+    /// When [`Refused::close_expired`] has something to do.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         if self.expiring.is_empty() && self.overflow.is_empty() {
             self.waiting.next_deadline()
@@ -101,7 +101,7 @@ impl Refused {
     }
 
     /// Refuses those that have sent nothing for too long.
-    pub(super) fn end(&mut self, table: &mut Table<impl Fs, impl Transport>, now: Now) {
+    pub(super) fn close_expired(&mut self, table: &mut Table<impl Fs, impl Transport>, now: Now) {
         self.expiring.retain(|&(id, was_silent)| {
             let Some((slot, connection)) = table
                 .find(id)
@@ -110,9 +110,9 @@ impl Refused {
                 return false;
             };
             // Over TLS, silence proves nothing: the handshake may have used up the wait.
-            if connection.stream.is_encrypted() || !was_silent && !connection.wants_input() {
+            if connection.stream.is_encrypted() || !was_silent && !connection.is_ready_for_input() {
                 connection.stage = Stage::Dead;
-            } else if connection.wants_input() {
+            } else if connection.is_ready_for_input() {
                 return true;
             } else {
                 connection.session.send_refusal(&[], now);

@@ -27,7 +27,7 @@ pub(super) struct Table<F: Fs, T> {
     slots: Slab<Connection<F, T>>,
     /// The generation of the next connection's id.
     generation: u32,
-    served: Served,
+    active: Active,
     pub(super) queues: Queues,
     pub(super) memory: Memory,
     /// Whether a connection may be waiting for the rest of a request that has a deadline.
@@ -79,7 +79,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         Self {
             slots: Slab::new(),
             generation: 0,
-            served: Served::default(),
+            active: Active::default(),
             queues: Queues::default(),
             memory: Memory::default(),
             has_partial_requests: false,
@@ -104,13 +104,13 @@ impl<F: Fs, T: Transport> Table<F, T> {
             return;
         };
         // A refused or closing connection no longer counts against the limits.
-        if !connection.is_served() {
-            self.served.remove(slot, &connection.peer);
+        if !connection.is_active() {
+            self.active.remove(slot, &connection.peer);
         }
         if connection.stage == Stage::Dead {
             return queues.close.push(slot);
         }
-        if connection.wants_input() && !queues.has_input(slot) {
+        if connection.is_ready_for_input() && !queues.has_input(slot) {
             if connection.load.is_bulk() {
                 queues.bulk_input.push(slot);
             } else {
@@ -120,7 +120,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         if connection.session.awaits_flush() && !queues.deferred_flush.contains(slot) {
             queues.flush.push(slot);
         }
-        if connection.wants_output() {
+        if connection.is_ready_for_output() {
             queues.output.push(slot);
         }
     }
@@ -146,7 +146,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         let id = connection_id(slot, self.generation);
         self.generation = self.generation.wrapping_add(1);
         self.memory.connections += 1;
-        self.served.insert(slot, &peer);
+        self.active.insert(slot, &peer);
         let name = peer.to_string().into();
         let local = transport.local_addr().map(|at| peer.listener_address(at));
         let session = Session::new(id, name, local, backlog_bytes_max);
@@ -185,12 +185,12 @@ impl<F: Fs, T: Transport> Table<F, T> {
     }
 
     /// How many connections count against `--max-connections`.
-    pub(super) fn served(&self) -> usize {
-        self.served.count
+    pub(super) fn active_count(&self) -> usize {
+        self.active.count
     }
 
-    pub(super) fn served_from(&self, ip: IpAddr) -> u32 {
-        self.served.by_ip.get(&ip).copied().unwrap_or(0)
+    pub(super) fn active_count_from(&self, ip: IpAddr) -> u32 {
+        self.active.by_ip.get(&ip).copied().unwrap_or(0)
     }
 
     /// The slot that the next connection gets.
@@ -231,7 +231,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
     /// The sessions of the connections that are served.
     pub(super) fn sessions(&self) -> impl Iterator<Item = &Session<F>> {
         self.connections()
-            .filter(|&(slot, _)| self.served.slots.contains(slot))
+            .filter(|&(slot, _)| self.active.slots.contains(slot))
             .map(|(_, connection)| &connection.session)
     }
 
@@ -253,14 +253,14 @@ impl<F: Fs, T: Transport> Table<F, T> {
 
 /// The connections that count against the limits: those that are neither refused nor closing.
 #[derive(Debug, Default)]
-struct Served {
+struct Active {
     slots: SlotSet,
     count: usize,
     /// Has only the addresses with a connection.
     by_ip: HashMap<IpAddr, u32>,
 }
 
-impl Served {
+impl Active {
     fn insert(&mut self, slot: usize, peer: &Peer) {
         self.slots.insert(slot);
         self.count += 1;
@@ -292,17 +292,19 @@ impl<F: Fs, T: Transport> Table<F, T> {
     pub(super) fn check_queues(&self) {
         let queues = &self.queues;
         for (slot, connection) in self.connections() {
-            assert_eq!(self.served.slots.contains(slot), connection.is_served());
+            assert_eq!(self.active.slots.contains(slot), connection.is_active());
             assert_eq!(queues.close.contains(slot), connection.stage == Stage::Dead);
             if connection.stage == Stage::Dead {
                 continue;
             }
             let has_flush = queues.flush.contains(slot) || queues.deferred_flush.contains(slot);
-            assert!(!connection.wants_input() || queues.has_input(slot));
+            assert!(!connection.is_ready_for_input() || queues.has_input(slot));
             assert!(!connection.session.awaits_flush() || has_flush);
-            assert!(!connection.wants_output() || queues.output.contains(slot));
+            assert!(!connection.is_ready_for_output() || queues.output.contains(slot));
             assert!(!connection.awaits_page_cache() || queues.cold.contains(slot));
-            assert!(!connection.session.has_receipts() || queues.auto_commit.contains(slot));
+            assert!(
+                !connection.session.has_pending_auto_commits() || queues.auto_commit.contains(slot)
+            );
         }
         let mut members = (queues.input.iter().chain(queues.bulk_input.iter()))
             .chain(queues.flush.iter().chain(queues.deferred_flush.iter()))

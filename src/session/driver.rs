@@ -176,15 +176,15 @@ impl<F: Fs> Session<F> {
         match self.awaits {
             None => self.flow.has_request && self.may_work(),
             Some(Event::NextTurn) => self.may_work(),
-            Some(Event::OutputDrained) => !self.is_closing && self.outbox.is_empty(),
+            Some(Event::OutputDrained) => !self.is_finished && self.outbox.is_empty(),
             Some(_) => false,
         }
     }
 
     /// Whether its output must not be sent yet. A stop ends the delay.
     #[inline]
-    pub(crate) fn is_delayed(&self) -> bool {
-        self.flow.is_delayed && !self.is_closing
+    pub(crate) fn is_output_delayed(&self) -> bool {
+        self.flow.is_delayed && !self.is_finished
     }
 
     fn decodes(&self) -> bool {
@@ -192,8 +192,8 @@ impl<F: Fs> Session<F> {
     }
 
     fn may_work(&self) -> bool {
-        let is_stopped = self.is_closing || self.flow.is_full;
-        !is_stopped && !self.needs_memory() && self.has_room_for_unflushed()
+        let is_stopped = self.is_finished || self.flow.is_full;
+        !is_stopped && !self.is_blocked_on_memory() && self.has_room_for_unflushed()
     }
 
     /// After output was sent: decodes again from half the limit on.
@@ -202,7 +202,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether its stream must pause, for the peer or for its quota. The client may still acknowledge.
-    pub(crate) fn holds_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
+    pub(crate) fn must_pause_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
         let (is_streaming, is_behind) = (self.is_streaming(), self.is_stream_behind());
         let mut caller = gate.caller(&mut self.identity);
         is_streaming && (is_behind || !caller.quota_wait(Direction::Consume, "").is_zero())
@@ -210,7 +210,7 @@ impl<F: Fs> Session<F> {
 
     /// Whether it is open, and has nothing to do but wait for the rest of a request.
     pub(super) fn lacks_request(&self) -> bool {
-        !self.flow.has_request && !self.awaits_flush() && !self.is_closing
+        !self.flow.has_request && !self.awaits_flush() && !self.is_finished
     }
 
     /// Does what the trigger allows. Returns how many bytes of the input are consumed.
@@ -231,7 +231,7 @@ impl<F: Fs> Session<F> {
         let is_idle = self.awaits.is_none() && self.unflushed == 0;
         self.flow.has_request &=
             !is_idle || used != input.len() || matches!(trigger, Trigger::Input);
-        if is_idle && !self.flow.has_request && self.is_ended && !self.is_closing {
+        if is_idle && !self.flow.has_request && self.has_peer_eof && !self.is_finished {
             self.end_input(requests, input.get(used..).unwrap_or_default(), turn);
         }
         used
@@ -342,7 +342,7 @@ impl<F: Fs> Session<F> {
                 .pending
                 .pop_front_if(|first| matches!(first.event, Event::Flush | Event::SharedFlush));
             // A closing session has dropped its input.
-            if let Some(request) = flushed.filter(|it| !self.is_closing || it.carried.size == 0) {
+            if let Some(request) = flushed.filter(|it| !self.is_finished || it.carried.size == 0) {
                 let event = request.event;
                 used += self.poll(requests, request, input, turn);
                 let is_finished = requests.pending.len() == later_requests;
@@ -397,7 +397,7 @@ impl<F: Fs> Session<F> {
             let last = requests.pending.back();
             last.map_or(Ok(()), |last| last.pending.reauthorize(caller))
         });
-        let Some(error) = allowed.err().filter(|_| !self.is_closing) else {
+        let Some(error) = allowed.err().filter(|_| !self.is_finished) else {
             return 0;
         };
         caller.stop();

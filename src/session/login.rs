@@ -49,7 +49,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Updates [`Self::is_unauthenticated`].
-    pub(crate) fn note_admission(&mut self, gate: &mut Gate<'_, F>) {
+    pub(crate) fn update_login_state(&mut self, gate: &mut Gate<'_, F>) {
         // A removed user still gets what was queued for it.
         self.is_unauthenticated =
             !matches!(self.identity.principal, Principal::User { .. }) && self.needs_login(gate);

@@ -91,7 +91,7 @@ impl Shared {
     }
 
     /// Takes the memory of a session's outbox, if that is drained.
-    pub(crate) fn recycle(&mut self, session: &mut Session<impl Fs>) {
+    pub(crate) fn recycle_outbox(&mut self, session: &mut Session<impl Fs>) {
         session.outbox.release(&mut self.spare_buffers);
     }
 
@@ -144,9 +144,9 @@ pub(crate) struct Session<F: Fs> {
     /// Whether the peer must still log in, and so gets small buffers.
     is_unauthenticated: bool,
     /// Whether the peer will send no more.
-    is_ended: bool,
+    has_peer_eof: bool,
     /// Whether the connection ends after the responses that are due.
-    is_closing: bool,
+    is_finished: bool,
 }
 
 impl<F: Fs> Session<F> {
@@ -171,8 +171,8 @@ impl<F: Fs> Session<F> {
             unfinished_bytes: 0,
             flow: Flow::default(),
             is_unauthenticated: false,
-            is_ended: false,
-            is_closing: false,
+            has_peer_eof: false,
+            is_finished: false,
         }
     }
 
@@ -206,29 +206,29 @@ impl<F: Fs> Session<F> {
         self.required_flushes
     }
 
-    /// Whether it still takes requests, that is, [`Self::finish`] has not been called.
-    pub(crate) fn is_open(&self) -> bool {
-        !self.is_closing
+    /// Whether it takes no more requests, because [`Self::finish`] has been called.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.is_finished
     }
 
     /// Whether it waits for [`Self::wake`].
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.is_closing && (self.is_streaming() || self.awaits == Some(Event::Wakeup))
+        !self.is_finished && (self.is_streaming() || self.awaits == Some(Event::Wakeup))
     }
 
     /// Whether it waits without queued output. Output shows by itself whether the peer is still there.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(crate) fn waits_without_output(&self) -> bool {
         self.is_waiting() && self.outbox.is_empty() && self.unfinished_bytes == 0
     }
 
     /// Whether the connection ends with its queued output.
     pub(crate) fn is_closing(&self) -> bool {
-        self.is_closing && !self.awaits_flush()
+        self.is_finished && !self.awaits_flush()
     }
 
     /// Whether the peer has ended its side.
-    pub(crate) fn is_ended(&self) -> bool {
-        self.is_ended
+    pub(crate) fn has_peer_eof(&self) -> bool {
+        self.has_peer_eof
     }
 
     fn is_streaming(&self) -> bool {
@@ -236,7 +236,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether so much is sent that a paused stream continues.
-    pub(crate) fn releases_stream(&self) -> bool {
+    pub(crate) fn can_resume_stream(&self) -> bool {
         self.backlog() <= self.backlog_bytes_max.min(STREAM_BACKLOG_BYTES) / 2
     }
 
@@ -308,14 +308,14 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether it cannot continue within its limit. An unfinished response always continues, because only that frees its memory.
-    pub(crate) fn needs_memory(&self) -> bool {
+    pub(crate) fn is_blocked_on_memory(&self) -> bool {
         let room = self.memory.room().filter(|_| self.unfinished_bytes == 0);
         room.is_some_and(|room| self.awaits == Some(Event::Memory) || self.outbox.buffered() > room)
     }
 
     /// Whether it needs memory, or a read was held back since the limit was set.
-    pub(crate) fn wants_memory(&self) -> bool {
-        self.memory.is_wanted() || self.needs_memory()
+    pub(crate) fn has_withheld_response(&self) -> bool {
+        self.memory.is_wanted() || self.is_blocked_on_memory()
     }
 
     /// Takes the `len` bytes that were read last.
@@ -335,7 +335,7 @@ impl<F: Fs> Session<F> {
 
     /// The peer will send no more: whole requests get their responses, a part of one is not executed.
     pub(crate) fn end_of_input(&mut self, turn: &mut Turn<'_, F>) {
-        self.is_ended = true;
+        self.has_peer_eof = true;
         self.send_refusal(&[], turn.gate.now());
         self.run(Trigger::EndOfInput, turn);
     }
@@ -358,7 +358,7 @@ impl<F: Fs> Session<F> {
 
     /// Decodes nothing more. Queued output is still sent, and so are the responses that wait for a flush.
     pub(crate) fn finish(&mut self) {
-        self.is_closing = true;
+        self.is_finished = true;
         self.input = Input::default();
     }
 
@@ -371,8 +371,8 @@ impl<F: Fs> Session<F> {
 
     #[inline]
     fn clean_up(&mut self, gate: &mut Gate<'_, F>) {
-        self.note_admission(gate);
-        if self.is_unauthenticated || self.is_closing {
+        self.update_login_state(gate);
+        if self.is_unauthenticated || self.is_finished {
             self.limit_or_close(gate);
         }
     }
@@ -380,7 +380,7 @@ impl<F: Fs> Session<F> {
     #[cold]
     fn limit_or_close(&mut self, gate: &mut Gate<'_, F>) {
         self.limit_before_login(gate);
-        if self.is_closing {
+        if self.is_finished {
             // Others get its partitions, jobs and place in a queue at once, not after it has read its backlog.
             let mut caller = gate.caller(&mut self.identity);
             caller.stop();

@@ -34,7 +34,7 @@ impl<F: Fs> Session<F> {
             let local = local.take();
             self.speaks = self.choose_protocol(input, local, turn.shared);
             if matches!(self.speaks, Speaks::Unknown(_)) {
-                self.is_closing |= self.is_ended;
+                self.is_finished |= self.has_peer_eof;
                 return 0;
             }
             self.send_refusal(input, turn.gate.now());
@@ -69,7 +69,7 @@ impl<F: Fs> Session<F> {
             }
             Some(_) => match first_line(input) {
                 First::Http => Speaks::Http(Requests::new(http::Client::new(local, tls))),
-                First::Part if !self.is_ended => Speaks::Unknown(local),
+                First::Part if !self.has_peer_eof => Speaks::Unknown(local),
                 First::Other | First::Part => {
                     Speaks::Lines(Requests::new(line::Client::new(shared.line_limits)))
                 }
@@ -121,7 +121,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether records of an `ack=auto` consumer are in flight.
-    pub(crate) fn has_receipts(&self) -> bool {
+    pub(crate) fn has_pending_auto_commits(&self) -> bool {
         self.lines().is_some_and(line::Client::has_receipts)
     }
 

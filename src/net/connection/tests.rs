@@ -37,9 +37,12 @@ fn connection(socket: Socket) -> Connection<FaultFs<MemFs>, Socket> {
 fn a_socket_found_empty_is_read_again_only_after_an_event() {
     let (mut connection, mut peer) = pair();
     let mut buffer = ReadBuffer::new();
-    assert!(connection.wants_input());
+    assert!(connection.is_ready_for_input());
     assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), None);
-    assert!(!connection.wants_input(), "it would be asked in every turn");
+    assert!(
+        !connection.is_ready_for_input(),
+        "it would be asked in every turn"
+    );
 
     peer.write_all(
         b"PING
@@ -48,7 +51,10 @@ fn a_socket_found_empty_is_read_again_only_after_an_event() {
     .unwrap();
     connection.assume_readable();
     assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), Some(5));
-    assert!(!connection.wants_input(), "a short read has emptied it");
+    assert!(
+        !connection.is_ready_for_input(),
+        "a short read has emptied it"
+    );
 }
 
 #[test]

@@ -104,6 +104,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(super) fn may_send_early(&self, slot: usize) -> bool {
         let connection = self.table.get(slot);
         self.is_output_released(slot)
-            && connection.is_some_and(|it| it.session.is_open() && !it.session.has_receipts())
+            && connection.is_some_and(|it| {
+                !it.session.is_finished() && !it.session.has_pending_auto_commits()
+            })
     }
 }

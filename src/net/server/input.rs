@@ -85,13 +85,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
             Cost::Light
         };
 
-        connection.queue_if_limited(memory);
+        connection.queue_for_response_memory(memory);
         // Memory that was granted for a response is kept only while that response is awaited.
         if !connection.session.is_waiting() {
-            connection.account.end_grant();
+            connection.account.end_response_grant();
         }
         if !connection.session.awaits_flush() {
-            self.shared.recycle(&mut connection.session);
+            self.shared.recycle_outbox(&mut connection.session);
         } else if was_bulk {
             self.defer_responses(slot);
         }

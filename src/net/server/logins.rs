@@ -41,7 +41,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         while let Some(id) = self.broker.next_unpaused(self.now) {
             if let Some((slot, connection)) = self.table.find(id) {
                 connection.session.resume_after(Event::Unpause);
-                self.wakeups.resume_stream(connection);
+                self.wakeups.try_resume_stream(connection);
                 self.table.reschedule(slot);
             }
         }

@@ -85,7 +85,7 @@ pub(crate) struct Server<F: Fs, T> {
 
     // Input.
     pub(crate) tls: Acceptor,
-    refused: Refused,
+    refused_connections: Refused,
     bulk: Bulk,
 
     // Flush and complete.
@@ -125,7 +125,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             turn_end: now.mono,
             broker_deadline,
             tls: Acceptor::default(),
-            refused: Refused::new(),
+            refused_connections: Refused::new(),
             bulk: Bulk::new(),
             must_end_deferral: false,
             slow_disk: SlowDisk::default(),
@@ -180,9 +180,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let (session, peer) = (&mut connection.session, &connection.peer);
         session.set_login_rules(rules.is_login_required, rules.login_scope);
         if let Some(limit) = reached {
-            self.refused.add(session, limit, &mut self.broker.gate(now));
+            self.refused_connections
+                .add(session, limit, &mut self.broker.gate(now));
         }
-        session.note_admission(&mut self.broker.gate(now));
+        session.update_login_state(&mut self.broker.gate(now));
         if self.broker.is_protected() || rules.is_login_required {
             self.unauthenticated.push(session.id(), now.mono);
         }
@@ -194,11 +195,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// The limit that one more connection from this peer would exceed.
     fn reached_limit(&self, peer: &Peer) -> Option<Limit> {
-        if self.table.served() >= self.limits.max_connections {
+        if self.table.active_count() >= self.limits.max_connections {
             return Some(Limit::Total(self.limits.max_connections));
         }
         let (ip, max) = peer.ip().zip(self.max_connections_per_ip)?;
-        (self.table.served_from(ip) >= max).then_some(Limit::PerIp(ip, max))
+        (self.table.active_count_from(ip) >= max).then_some(Limit::PerIp(ip, max))
     }
 
     /// Records an event of the connection in `slot`. The next turn acts on it.
@@ -243,7 +244,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let connections = || self.table.connections().map(|(_, connection)| connection);
         let accounts = connections().map(|connection| &connection.account);
         self.table.memory.check_invariants(accounts);
-        for connection in connections().filter(|connection| connection.stage == Stage::Serving) {
+        for connection in connections().filter(|connection| connection.stage == Stage::Open) {
             let id = connection.session.id();
             assert!(
                 !connection.session.is_waiting() || self.broker.has_waiter(id),

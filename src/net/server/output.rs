@@ -61,7 +61,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let Some((connection, memory)) = self.table.get_with_memory(slot) else {
             return;
         };
-        if !connection.wants_output() {
+        if !connection.is_ready_for_output() {
             return;
         }
         let now = self.now;
@@ -74,15 +74,15 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
         let is_drained = progress == Progress::Drained;
         if is_drained {
-            self.shared.recycle(&mut connection.session);
+            self.shared.recycle_outbox(&mut connection.session);
         }
-        if is_drained && connection.session.is_closing() && connection.stage == Stage::Serving {
+        if is_drained && connection.session.is_closing() && connection.stage == Stage::Open {
             connection.shut_down(now.mono);
             if connection.stage == Stage::Lingering {
                 self.delivery.linger.push(connection.session.id(), now.mono);
             }
         } else {
-            self.wakeups.resume_stream(connection);
+            self.wakeups.try_resume_stream(connection);
         }
         if progress == Progress::Cold {
             self.await_page_cache(slot);

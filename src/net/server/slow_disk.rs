@@ -73,7 +73,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// Follows the output phase.
     #[inline]
-    pub(super) fn note_responded(&mut self) {
+    pub(super) fn note_slow_flush_responded(&mut self) {
         if let Some(writes) = self.slow_disk.writes.take() {
             self.slow_disk.previous = Some((writes, self.clock.mono()));
         }

@@ -36,13 +36,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.stop.is_some() {
             return;
         }
-        log::info!("stopping: connections={}", self.table.served());
+        log::info!("stopping: connections={}", self.table.active_count());
         self.stop = Some(Stop {
             began_at: now.mono,
             progressed_at: now.mono,
         });
         self.table.update_all(|connection, _| {
-            if connection.stage == Stage::Serving {
+            if connection.stage == Stage::Open {
                 connection.session.finish();
             }
         });

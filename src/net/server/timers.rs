@@ -32,7 +32,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // Input: a TLS handshake times out.
         let handshake = self.tls.handshake_deadline();
         // Input: a connection above the limit has not revealed its protocol in time.
-        let refusal = self.refused.next_deadline();
+        let refusal = self.refused_connections.next_deadline();
         // Input and close: `ack=auto` consumers, or a stop, wait for bytes to be delivered.
         let interval = self
             .delivery

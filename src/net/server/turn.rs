@@ -60,10 +60,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let now = self.now;
         self.tls.check_expiry(&mut self.broker, now);
         self.tls.begin_turn(&mut self.table, now.mono);
-        if self.refused.next_deadline().is_some() {
-            self.refused.end(&mut self.table, now);
+        if self.refused_connections.next_deadline().is_some() {
+            self.refused_connections.close_expired(&mut self.table, now);
         }
-        self.broker.set_connections(self.table.served() as u64);
+        self.broker
+            .set_connections(self.table.active_count() as u64);
         self.delivery
             .auto_commit(&mut self.table, &mut self.broker, now);
         self.serve_input_queue();
@@ -72,7 +73,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn flush(&mut self) {
         // A session cannot see the others, so a request for their list waits for the flush.
         self.shared
-            .list_clients(self.table.served(), self.table.sessions());
+            .list_clients(self.table.active_count(), self.table.sessions());
         self.flush_broker();
         self.respond_after_flush();
         self.enforce_security();
@@ -100,7 +101,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn output(&mut self) {
         self.retry_cold();
         self.send_output_queue();
-        self.note_responded();
+        self.note_slow_flush_responded();
     }
 
     fn close(&mut self) {

@@ -68,8 +68,11 @@ impl Wakeups {
     }
 
     /// Wakes a paused stream again, once its backlog has fallen to half the limit.
-    pub(super) fn resume_stream(&mut self, connection: &mut Connection<impl Fs, impl Transport>) {
-        if connection.is_stream_paused && connection.session.releases_stream() {
+    pub(super) fn try_resume_stream(
+        &mut self,
+        connection: &mut Connection<impl Fs, impl Transport>,
+    ) {
+        if connection.is_stream_paused && connection.session.can_resume_stream() {
             connection.is_stream_paused = false;
             self.retries.push_back(connection.session.id());
         }
@@ -111,11 +114,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if connection.session.is_waiting() {
             connection.limit_responses(memory);
             let session = &mut connection.session;
-            while session.is_waiting() && connection.stage == Stage::Serving {
+            while session.is_waiting() && connection.stage == Stage::Open {
                 // A consumer learns of a change of its partitions even while it gets no records.
                 // A stream pauses while its peer has too much unread output, or is over its quota.
-                let is_paused = session.holds_stream(&mut self.broker.gate(self.now));
-                if (is_paused || session.needs_memory()) && !self.broker.has_notice(id) {
+                let is_paused = session.must_pause_stream(&mut self.broker.gate(self.now));
+                if (is_paused || session.is_blocked_on_memory()) && !self.broker.has_notice(id) {
                     connection.is_stream_paused |= is_paused;
                     break;
                 }
@@ -135,10 +138,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
                     break;
                 }
             }
-            connection.queue_if_limited(memory);
-            self.shared.recycle(&mut connection.session);
+            connection.queue_for_response_memory(memory);
+            self.shared.recycle_outbox(&mut connection.session);
         }
-        connection.account.end_grant();
+        connection.account.end_response_grant();
         self.delivery
             .watch_auto_commits(&mut self.table, slot, self.now.mono);
         self.table.reschedule(slot);
