@@ -163,13 +163,14 @@ pub(super) struct Flow {
 }
 
 impl<F: Fs> Session<F> {
-    /// Whether bytes from the socket are of use now.
+    /// Whether it needs bytes from the socket: it may start a request, but has no whole one.
     #[inline]
     pub(crate) fn wants_input(&self) -> bool {
         !self.flow.has_request && self.decodes()
     }
 
-    /// Whether [`Self::go_on`] has something to do.
+    /// Whether a request that has already arrived can start or continue now, through
+    /// [`Self::go_on`].
     #[expect(clippy::inline_always, reason = "every request calls it several times")]
     #[inline(always)]
     pub(crate) fn can_go_on(&self) -> bool {
@@ -181,7 +182,8 @@ impl<F: Fs> Session<F> {
         }
     }
 
-    /// Whether its output must not be sent yet. A stop ends the delay.
+    /// Whether a fault rule, which injects delays to test clients, holds its output back. A stop
+    /// ends the delay.
     #[inline]
     pub(crate) fn is_output_delayed(&self) -> bool {
         self.flow.is_delayed && !self.is_finished
@@ -201,7 +203,9 @@ impl<F: Fs> Session<F> {
         self.flow.is_full &= self.outbox.len() > self.backlog_max() / 2;
     }
 
-    /// Whether its stream must pause, for the peer or for its quota. The client may still acknowledge.
+    /// Whether its stream must pause, because the peer has too much unread output or is over its
+    /// quota. For a quota, this also has the broker time the pause. The client may still
+    /// acknowledge.
     pub(crate) fn must_pause_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
         let (is_streaming, is_behind) = (self.is_streaming(), self.is_stream_behind());
         let mut caller = gate.caller(&mut self.identity);

@@ -48,7 +48,8 @@ impl<F: Fs> Session<F> {
         !gate.caller(&mut self.identity).is_admitted()
     }
 
-    /// Updates [`Self::is_unauthenticated`].
+    /// Recomputes [`Self::is_unauthenticated`], which keeps the buffers of a peer small until it
+    /// has logged in.
     pub(crate) fn update_login_state(&mut self, gate: &mut Gate<'_, F>) {
         // A removed user still gets what was queued for it.
         self.is_unauthenticated =

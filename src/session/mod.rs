@@ -1,7 +1,32 @@
 //! The state of a connection, without its socket.
 //!
-//! The event loop hands a session bytes and events, and sends what is in its outbox. `driver.rs` turns them into steps of the handlers in `line`,
-//! `kafka` and `http`; `request.rs` has the types that they share.
+//! The event loop hands a session bytes and events, and sends what is in its outbox. `driver.rs`
+//! turns them into steps of the handlers in `line`, `kafka` and `http`; `request.rs` has the types
+//! that they share.
+//!
+//! # What the event loop asks
+//!
+//! A session never calls the loop. After each change, the loop asks what the session needs next.
+//! Several answers can hold at once: a client that pipelines appends awaits the flush, and its
+//! session also takes more bytes.
+//!
+//! | If this holds | the loop |
+//! |---|---|
+//! | [`Session::wants_input`] | reads the socket, and calls [`Session::receive`] |
+//! | [`Session::can_go_on`] | calls [`Session::go_on`], which needs no new bytes |
+//! | [`Session::awaits_flush`] | calls [`Session::flushed`] after the broker's flush |
+//! | [`Session::is_waiting()`] | calls [`Session::wake`] when the broker names the connection |
+//! | [`Session::has_withheld_response`] | queues the connection for memory (`net/memory.rs`) |
+//! | [`Session::backlog`] is not 0 | sends the outbox, unless [`Session::is_output_delayed`] |
+//!
+//! # How a session ends
+//!
+//! 1. [`Session::is_finished`]: it executes no more requests. The cause may be a request that ends
+//!    the connection, a stop of the broker, or the peer's EOF. That EOF alone
+//!    ([`Session::has_peer_eof`]) is not the end: whole requests that preceded it still run, and a
+//!    stream continues.
+//! 2. [`Session::is_closing`]: it is finished, and no request waits for a flush. So its last
+//!    response is in the outbox, and the loop shuts the connection down after sending that.
 
 #![forbid(unsafe_code)]
 
@@ -59,9 +84,11 @@ pub(crate) struct Shared {
     pub(crate) http: http::Access,
     pub(crate) tail_lines: line::TailLines,
     pub(crate) traces: activity::Traces,
-    /// The pauses that the monotonic clock had left out when this turn began.
+    /// For how long the process had been stopped or blocked in total when this turn began. The
+    /// monotonic clock omits that time.
     pub(crate) paused: Duration,
-    /// The number of turns that have flushed, and have written the responses that waited for it.
+    /// The number of turns that have flushed, and have encoded the responses that waited for it.
+    /// See rule 3 in `net/server/flush.rs`.
     pub(crate) completed_flushes: u64,
     /// Whether a request waits for `clients`, the JSON of all connections.
     wants_clients: bool,
@@ -90,7 +117,8 @@ impl Shared {
         }
     }
 
-    /// Takes the memory of a session's outbox, if that is drained.
+    /// If the session's outbox is empty, takes its buffer for the next session that responds, so
+    /// that an idle connection holds none.
     pub(crate) fn recycle_outbox(&mut self, session: &mut Session<impl Fs>) {
         session.outbox.release(&mut self.spare_buffers);
     }
@@ -145,7 +173,7 @@ pub(crate) struct Session<F: Fs> {
     is_unauthenticated: bool,
     /// Whether the peer will send no more.
     has_peer_eof: bool,
-    /// Whether the connection ends after the responses that are due.
+    /// Whether it executes no more requests. The connection ends after the responses that are due.
     is_finished: bool,
 }
 
@@ -189,7 +217,7 @@ impl<F: Fs> Session<F> {
         self.outbox.len()
     }
 
-    /// Whether it waits for [`Self::flushed`].
+    /// Whether a request waits for the broker's flush, and so for [`Self::flushed`].
     pub(crate) fn awaits_flush(&self) -> bool {
         self.unflushed > 0 || self.awaits == Some(Event::Flush)
     }
@@ -211,22 +239,25 @@ impl<F: Fs> Session<F> {
         self.is_finished
     }
 
-    /// Whether it waits for [`Self::wake`].
+    /// Whether it waits for the broker to wake it ([`Self::wake`]): it has a stream, or a request
+    /// such as a long poll. Waits for a flush, for memory or for bytes do not count.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.is_finished && (self.is_streaming() || self.awaits == Some(Event::Wakeup))
     }
 
-    /// Whether it waits without queued output. Output shows by itself whether the peer is still there.
+    /// Whether it waits for a wakeup, and has no output queued or under construction. No send would
+    /// then reveal that the peer has gone.
     pub(crate) fn waits_without_output(&self) -> bool {
         self.is_waiting() && self.outbox.is_empty() && self.unfinished_bytes == 0
     }
 
-    /// Whether the connection ends with its queued output.
+    /// Whether it is finished and awaits no flush, so that the connection ends with the output that
+    /// is queued now.
     pub(crate) fn is_closing(&self) -> bool {
         self.is_finished && !self.awaits_flush()
     }
 
-    /// Whether the peer has ended its side.
+    /// Whether a read has reached the peer's EOF. The peer may still be reading.
     pub(crate) fn has_peer_eof(&self) -> bool {
         self.has_peer_eof
     }
@@ -235,7 +266,7 @@ impl<F: Fs> Session<F> {
         self.lines().is_some_and(Protocol::is_streaming)
     }
 
-    /// Whether so much is sent that a paused stream continues.
+    /// Whether the queued output has fallen to half the size at which a stream pauses.
     pub(crate) fn can_resume_stream(&self) -> bool {
         self.backlog() <= self.backlog_bytes_max.min(STREAM_BACKLOG_BYTES) / 2
     }
@@ -307,13 +338,15 @@ impl<F: Fs> Session<F> {
         self.unfinished_bytes
     }
 
-    /// Whether it cannot continue within its limit. An unfinished response always continues, because only that frees its memory.
+    /// Whether it cannot continue within the limit of [`Self::set_response_room`]. An unfinished
+    /// response always continues, because only that frees its memory.
     pub(crate) fn is_blocked_on_memory(&self) -> bool {
         let room = self.memory.room().filter(|_| self.unfinished_bytes == 0);
         room.is_some_and(|room| self.awaits == Some(Event::Memory) || self.outbox.buffered() > room)
     }
 
-    /// Whether it needs memory, or a read was held back since the limit was set.
+    /// Whether a response waits for memory: the session is blocked on memory, or the broker has
+    /// held back records that exceed the limit since that was set.
     pub(crate) fn has_withheld_response(&self) -> bool {
         self.memory.is_wanted() || self.is_blocked_on_memory()
     }
@@ -328,7 +361,8 @@ impl<F: Fs> Session<F> {
         self.clean_up(&mut turn.gate);
     }
 
-    /// Continues with what it has received.
+    /// Runs the requests that it has already received, or continues one that ran out of work
+    /// budget.
     pub(crate) fn go_on(&mut self, turn: &mut Turn<'_, F>) {
         self.run(Trigger::Input, turn);
     }

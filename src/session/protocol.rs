@@ -120,7 +120,8 @@ impl<F: Fs> Session<F> {
             .number("queued_bytes", self.outbox.len());
     }
 
-    /// Whether records of an `ack=auto` consumer are in flight.
+    /// Whether it has records of an `ack=auto` consumer that are queued or in flight. They are
+    /// committed once they are delivered.
     pub(crate) fn has_pending_auto_commits(&self) -> bool {
         self.lines().is_some_and(line::Client::has_receipts)
     }
