@@ -11,6 +11,18 @@
 //!
 //! There is no deadlock: a request with a reservation needs no more input memory, and output needs only its peer to drain. A peer that
 //! stalls while others wait for its memory is disconnected.
+//!
+//! # Waiting for output memory
+//!
+//! 1. Before a session runs, `Connection::limit_responses` gives it a limit. There is none unless
+//!    output memory is full or other connections already wait for it. Then it is the allowance.
+//! 2. A response above the limit is held back, and `Connection::queue_for_response_memory` puts the
+//!    connection into a first-in, first-out queue.
+//! 3. When memory is free, `Server::grant_memory` gives the first connections a *grant*: the right
+//!    to queue a response of any size, although others still wait. If memory is full again by the
+//!    time that a connection runs, it returns to the front of the queue.
+//! 4. [`Account::end_response_grant`] ends the grant once the session has had its chance to use it,
+//!    so that its next large response waits like any other.
 
 use std::collections::VecDeque;
 
@@ -56,7 +68,7 @@ enum Response {
     #[default]
     NotQueued,
     Queued,
-    /// Its turn has come.
+    /// It has a grant, and has left the queue.
     Granted,
 }
 
@@ -290,7 +302,7 @@ impl Memory {
     }
 
     /// The bytes of an account that other connections are waiting for. The buffer that an idle connection keeps is no reason to close it.
-    pub(super) fn contended(&self, account: &Account) -> usize {
+    pub(super) fn contended_bytes(&self, account: &Account) -> usize {
         let held = [
             (
                 account.shared.saturating_sub(KEPT_BYTES_MAX) + account.reserved,
@@ -310,6 +322,7 @@ impl Account {
         self.response = Response::Granted;
     }
 
+    /// Ends its grant, if it has one. A connection that has joined the queue again stays there.
     pub(super) fn end_response_grant(&mut self) {
         if self.response == Response::Granted {
             self.response = Response::NotQueued;
@@ -333,7 +346,7 @@ mod tests {
             shared,
             ..Account::default()
         };
-        assert_eq!(memory.contended(&holding(KEPT_BYTES_MAX)), 0);
-        assert!(memory.contended(&holding(4096)) > 0);
+        assert_eq!(memory.contended_bytes(&holding(KEPT_BYTES_MAX)), 0);
+        assert!(memory.contended_bytes(&holding(4096)) > 0);
     }
 }

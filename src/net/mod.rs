@@ -38,6 +38,7 @@ mod delivery;
 mod event_loop;
 mod heap;
 mod listener;
+mod load;
 mod memory;
 mod options;
 mod queues;

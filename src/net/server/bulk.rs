@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::fs::Fs;
-use crate::net::connection::Load;
+use crate::net::load::Load;
 use crate::net::transport::Transport;
 use crate::session::input::READ_BYTES;
 use crate::work::Budget;

@@ -1,7 +1,7 @@
 //! The input phase: which connections are read in a turn, and in which order.
 
 use crate::fs::Fs;
-use crate::net::connection::Cost;
+use crate::net::load::Cost;
 use crate::net::transport::Transport;
 use crate::session::Turn;
 use crate::work::Budget;
