@@ -9,13 +9,11 @@ use crate::broker::{Broker, NeedsTls};
 use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
-use crate::net::memory::Memory;
 use crate::net::queues::DelayQueue;
 use crate::net::rules::{ListenerRules, Plaintext};
 use crate::net::table::Table;
 use crate::net::transport::Transport;
 use crate::session::Turn;
-use crate::session::input::ReadBuffer;
 
 use super::expiry::{Expiry, Renew};
 use super::identity::IdentityFiles;
@@ -137,21 +135,26 @@ impl Acceptor {
         }
     }
 
-    /// Runs [`Connection::read_input`], unless that could exceed the turn's handshake steps; the
-    /// connection then stays ready.
+    /// Whether the connection must wait for the next turn, because reading it could exceed this
+    /// turn's handshake steps.
     #[inline]
-    pub(in crate::net) fn read_input<F: Fs>(
+    pub(in crate::net) fn must_postpone_read(
+        &self,
+        connection: &Connection<impl Fs, impl Transport>,
+    ) -> bool {
+        let stream = &connection.stream;
+        self.steps >= STEPS_PER_TURN && (stream.is_handshaking() || stream.is_undecided())
+    }
+
+    /// Follows each [`Connection::read_input`]. If that was a step of a handshake, this counts it,
+    /// and starts the handshake's timeout or reports its failure.
+    #[inline]
+    pub(in crate::net) fn track_handshake<F: Fs>(
         &mut self,
         connection: &mut Connection<F, impl Transport>,
-        buffer: &mut ReadBuffer,
-        memory: &mut Memory,
+        was_handshaking: bool,
         turn: &mut Turn<'_, F>,
     ) {
-        let was_handshaking = connection.stream.is_handshaking();
-        if self.steps >= STEPS_PER_TURN && (was_handshaking || connection.stream.is_undecided()) {
-            return;
-        }
-        connection.read_input(buffer, memory, turn);
         let now = turn.gate.now().mono;
         let has_begun = !was_handshaking && connection.stream.is_handshaking();
         self.steps += usize::from(was_handshaking || has_begun);
