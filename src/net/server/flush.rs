@@ -2,18 +2,35 @@
 //!
 //! The broker's flush writes the appends, and syncs them as `--fsync` says, in their segments or
 //! through the journal (`broker/write/flush.rs`). Only then does an append have a result, and only
-//! then can readers see it. This file decides when each response may follow, by three rules:
+//! then can readers see it. This file decides when each response may follow, by three rules.
 //!
-//! 1. **The response to an append does not exist before its flush.** The request stays pending in
-//!    its session, and the connection waits in the `flush` queue. [`Server::respond_after_flush`]
-//!    then has the session encode the result.
-//! 2. **A bulk connection waits until no append is deferred.** The broker may take several turns to
-//!    sync bulk appends in the background (`broker/write/deferred.rs`). Meanwhile the connection
-//!    waits in the `deferred_flush` queue. [`Server::flush_broker`] moves it to the `flush` queue.
-//! 3. **Other output waits for its turn's flush,** because it may confirm or show a change that is
-//!    not yet durable. Some requests that change nothing and show only published state are exempt: on a
-//!    slow disk, their responses leave before the sync ([`Server::may_send_early`]). The protocols
-//!    mark them with `Profile::independent` (`session/request.rs`).
+//! # Rule 1: the response to an append does not exist before its flush
+//!
+//! The request stays pending in its session, and the connection waits in the `flush` queue. After
+//! the flush, [`Server::respond_after_flush`] has the session encode the result.
+//!
+//! # Rule 2: a bulk connection waits until no append is deferred
+//!
+//! A *bulk* connection sends a lot at once, as a backfill does (`bulk.rs`), and syncing its appends
+//! would delay every other client. So the broker may *defer* them: it leaves them out of the next
+//! flushes, and syncs them in the background (`broker/write/deferred.rs`). They have no result yet,
+//! so the connection waits in the `deferred_flush` queue, which rule 1 does not look at. Some turns
+//! later, one flush takes all deferred appends, which *ends the deferral*. [`Server::flush_broker`]
+//! then moves the connections to the `flush` queue, and rule 1 applies.
+//!
+//! # Rule 3: other output waits for its turn's flush
+//!
+//! Other requests encode their response at once, but it may confirm or show a change that is not
+//! yet durable. Usually the order of the phases is enough, because output follows the flush. On a
+//! slow disk, however, the loop also sends before the sync (`slow_disk.rs`), and must know which
+//! output is safe. Two counters tell it:
+//!
+//! - `Shared::completed_flushes` counts the flushes. [`Server::release_output`] raises it.
+//! - A request stamps its session with the number of the next flush, as `required_flushes`.
+//!
+//! A session's output is *released* once the first number has reached the second. Some requests
+//! that change nothing and show only published state leave no stamp, so their responses can leave
+//! before the sync. They have `Profile::is_independent` set (`session/request.rs`).
 
 use crate::broker::Deferral;
 use crate::fs::Fs;
@@ -24,7 +41,8 @@ use crate::work::Budget;
 use super::Server;
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Makes the appends durable, except for bulk appends that stay deferred.
+    /// Runs the broker's flush, which makes the appends durable, except for bulk appends that stay
+    /// deferred.
     #[inline]
     pub(super) fn flush_broker(&mut self) {
         self.broker.flush_deferring(self.deferral(), &*self.clock);
@@ -32,13 +50,15 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.bulk.has_unflushed_input = false;
         if !self.broker.has_deferred() {
             while let Some(slot) = self.table.queues.deferred_flush.pop() {
+                // Its session awaits a flush, and it has just left `deferred_flush`. So this puts
+                // it into the `flush` queue.
                 self.table.enqueue(slot);
             }
         }
     }
 
-    /// Rule 1: lets the requests that waited for the flush encode their results. A request that
-    /// must wait again is left for the next flush.
+    /// Rule 1: lets the requests that waited for the flush encode their results. If a request needs
+    /// a further flush, its connection joins the queue again, for the next turn.
     pub(super) fn respond_after_flush(&mut self) {
         let mut turn = Turn {
             gate: self.broker.gate(self.now),
@@ -56,37 +76,47 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
     }
 
-    /// Rule 2: keeps a connection out of the `flush` queue after it has taken bulk input.
+    /// Rule 2: puts a connection that awaits a flush after bulk input into the `deferred_flush`
+    /// queue. In two cases it cannot wait there for long, and the next flush must end the deferral:
+    ///
+    /// - It has stopped being a bulk connection, so it is due a prompt response like any other.
+    /// - It awaits more than the results of appends, such as that of an offset commit. A commit is
+    ///   never deferred, and the broker keeps no result for it. The session infers the result from
+    ///   the broker's state after the flush, which a later turn may change.
     pub(super) fn defer_responses(&mut self, slot: usize) {
         let Some(connection) = self.table.get(slot) else {
             return;
         };
-        // The next flush must end the deferral if the connection is no longer a bulk connection, or
-        // needs more than the results of its appends. Other results, such as a commit's, can be read
-        // only in the turn of their flush.
         self.must_end_deferral |=
             !connection.load.is_bulk() || !connection.session.awaits_only_appends();
-        // A request that the last flush left waiting keeps its place for the next one.
+        // It is in the `flush` queue already if a request began to wait for the next flush during
+        // this turn's flush or wakeups. It can stay there without breaking rule 2: an append never
+        // begins to wait in those phases, so this is the second case, and the deferral ends.
         if !self.table.queues.flush.contains(slot) {
             self.table.queues.deferred_flush.push(slot);
         }
     }
 
-    /// What this flush may do with bulk appends.
+    /// What this flush may do with deferred appends.
     fn deferral(&self) -> Deferral {
         if !self.broker.has_deferred() || self.must_end_deferral || self.stop.is_some() {
+            // `End` is the ordinary flush, which takes every append.
             Deferral::End
         } else if self.table.queues.bulk_input.is_empty() || self.is_tick_due() {
-            // No more are coming, or background work waits for them.
+            // No more bulk input is ready, or background work waits for the deferral to end.
             Deferral::Sync
         } else {
+            // More bulk input is ready, and can share the sync.
             Deferral::Gather
         }
     }
 
-    /// Rule 3: releases the output of all requests so far. It follows the flush and the wakeups,
-    /// after which no request runs until the output phase is over. Appends that are still deferred
-    /// do not matter here: they are unpublished, and have no response yet.
+    /// Rule 3: counts this turn's flush, which releases the output of all requests so far.
+    ///
+    /// It runs after the wakeups rather than right after the flush. Encoding a response or waking a
+    /// session can stamp it too, and that output belongs to this turn. No request runs from here
+    /// until the output phase is over. Appends that are still deferred do not matter: they are
+    /// unpublished, and have no response yet.
     pub(super) fn release_output(&mut self) {
         self.shared.completed_flushes += 1;
     }
