@@ -1,7 +1,22 @@
-//! Runs the sessions that the broker wakes: long polls, other waiting requests, and streams.
+//! Runs the sessions that wait for the broker: long polls, other waiting requests, and streams.
 //!
-//! A stream is a TAIL or a CONSUME. Many sessions can wake at once, so each turn has a budget for
-//! them, and the rest wait for the next turn.
+//! A *stream* is a TAIL or a CONSUME, which is sent records without asking for each. When records
+//! arrive or a wait times out, the broker names the connection, and this file has its session
+//! encode the response or the next records. That is a *wakeup*.
+//!
+//! One append can wake thousands of sessions, and a lagging stream always has more to send. So
+//! wakeups have a *budget*, a limit on what they produce in one turn. A session that cannot finish
+//! is not named by the broker again, so the loop must remember it. It returns through the `retries`
+//! queue:
+//!
+//! | It stopped because | It joins `retries` |
+//! |---|---|
+//! | the budget was spent | at once |
+//! | memory for output is short | when it is granted memory (`Server::grant_memory`) |
+//! | its stream's peer has too much unread output | after a send (`Server::send`) |
+//! | its stream is over its quota | when the broker ends that wait (`Server::enforce_security`) |
+//!
+//! In the last two cases the stream is *paused*, and [`Wakeups::try_resume_stream`] resumes it.
 
 use std::collections::VecDeque;
 
@@ -14,44 +29,45 @@ use crate::work;
 
 use super::Server;
 
-/// The most responses and stream events of one budget.
-const EVENTS_PER_TURN: usize = 512;
+/// The most wakeups that one budget allows. Each encodes a response or one part of a stream.
+const WAKEUPS_PER_BUDGET: usize = 512;
 
-/// About the most bytes of one budget.
-const BYTES_PER_TURN: u64 = 512 * 1024;
+/// The output that one budget allows. Its last wakeup may exceed this.
+const BYTES_PER_BUDGET: u64 = 512 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Wakeups {
-    /// The sessions that were woken before, but had to wait for a budget, for memory or for their
-    /// peer.
+    /// The sessions that had to stop during an earlier wakeup, and may continue now.
     retries: VecDeque<ConnectionId>,
-    /// Whether the broker may have more sessions to wake.
+    /// Whether the budget ended before the broker had named all the sessions that are ready.
     broker_has_more: bool,
 }
 
-/// What wakeups may still produce in this turn.
+/// What wakeups may still produce. It is spent when any of its three limits is reached.
 #[derive(Debug)]
 struct WakeBudget {
-    events: usize,
+    wakeups: usize,
+    /// Counts by itself: it watches the work that handlers charge to the thread (`work.rs`).
     work: work::Budget,
     bytes: u64,
 }
 
 impl WakeBudget {
-    fn of_turn() -> Self {
+    fn new() -> Self {
         Self {
-            events: EVENTS_PER_TURN,
+            wakeups: WAKEUPS_PER_BUDGET,
             work: work::Budget::new(work::PHASE),
-            bytes: BYTES_PER_TURN,
+            bytes: BYTES_PER_BUDGET,
         }
     }
 
     fn is_spent(&self) -> bool {
-        self.events == 0 || self.bytes == 0 || self.work.is_spent()
+        self.wakeups == 0 || self.bytes == 0 || self.work.is_spent()
     }
 
+    /// Counts one wakeup, which has queued `bytes` of output.
     fn spend(&mut self, bytes: u64) {
-        self.events = self.events.saturating_sub(1);
+        self.wakeups = self.wakeups.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 }
@@ -62,12 +78,13 @@ impl Wakeups {
         self.broker_has_more || !self.retries.is_empty()
     }
 
-    /// Wakes a session again that waited for memory or for the next budget.
+    /// Queues a session that had to stop for memory or for the budget.
     pub(super) fn retry(&mut self, id: ConnectionId) {
         self.retries.push_back(id);
     }
 
-    /// Wakes a paused stream again, once its backlog has fallen to half the limit.
+    /// Queues a paused stream, if its unread output has fallen to half the limit. The quota is not
+    /// checked here: a stream that is still over it pauses again in [`Server::wake`].
     pub(super) fn try_resume_stream(
         &mut self,
         connection: &mut Connection<impl Fs, impl Transport>,
@@ -80,12 +97,15 @@ impl Wakeups {
 }
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Wakes the sessions that the broker names, then the retries of earlier turns.
+    /// Wakes the sessions that the broker names, and then the retries.
+    ///
+    /// Each of the two groups has a budget of its own. Lagging streams can fill `retries` in every
+    /// turn, and must not make a long poll miss its deadline.
     pub(super) fn wake_sessions(&mut self) {
-        // Each kind has its own budget: lagging streams must not make a long poll miss its
-        // deadline.
-        let mut budget = WakeBudget::of_turn();
-        let earlier = self.wakeups.retries.len();
+        // Retries that are added from here on wait for the next turn.
+        let due_retries = self.wakeups.retries.len();
+
+        let mut budget = WakeBudget::new();
         self.wakeups.broker_has_more = true;
         while !budget.is_spent() {
             let Some(id) = self.broker.next_ready(self.now) else {
@@ -94,53 +114,61 @@ impl<F: Fs, T: Transport> Server<F, T> {
             };
             self.wake(id, &mut budget);
         }
-        let mut budget = WakeBudget::of_turn();
-        for _ in 0..earlier {
-            // The rest keep their places, so that each gets its turn.
+
+        let mut budget = WakeBudget::new();
+        for _ in 0..due_retries {
+            // Those that the budget does not reach stay at the front, and are first next time.
             let Some(id) = self.wakeups.retries.pop_front_if(|_| !budget.is_spent()) else {
                 break;
             };
             self.wake(id, &mut budget);
         }
+
+        // Tails at the same offset have shared their encoded lines, which are valid for one turn.
         self.shared.tail_lines.end_turn();
     }
 
-    /// Wakes a session until it waits again, or the budget is spent.
+    /// Wakes one session repeatedly, until it has nothing more to send or must stop.
     fn wake(&mut self, id: ConnectionId, budget: &mut WakeBudget) {
         let Some((slot, connection, memory)) = self.table.find_with_memory(id) else {
             return;
         };
-        // It may have got its response since it was queued, and then needs no memory.
+        // The session may have responded since it was queued. It then needs no wakeup or memory.
         if connection.session.is_waiting() {
             connection.limit_responses(memory);
             let session = &mut connection.session;
             while session.is_waiting() && connection.stage == Stage::Open {
-                // A consumer learns of a change of its partitions even while it gets no records.
-                // A stream pauses while its peer has too much unread output, or is over its quota.
-                let is_paused = session.must_pause_stream(&mut self.broker.gate(self.now));
-                if (is_paused || session.is_blocked_on_memory()) && !self.broker.has_notice(id) {
-                    connection.is_stream_paused |= is_paused;
+                let must_pause = session.must_pause_stream(&mut self.broker.gate(self.now));
+                let is_held_back = must_pause || session.is_blocked_on_memory();
+                // A notice tells a consumer that its partitions have changed or its CONSUME has
+                // ended. It is never held back, because other members of the group wait for it.
+                if is_held_back && !self.broker.has_notice(id) {
+                    // A send, the end of the quota's wait or a grant of memory resumes it.
+                    connection.is_stream_paused |= must_pause;
                     break;
                 }
                 if budget.is_spent() {
+                    // A later turn resumes it.
                     self.wakeups.retry(id);
                     break;
                 }
-                let before = session.backlog();
+                let backlog_before = session.backlog();
                 let woken = session.wake(&mut Turn {
                     gate: self.broker.gate(self.now),
                     clock: &*self.clock,
                     work: budget.work,
                     shared: &mut self.shared,
                 });
-                budget.spend(session.backlog() - before);
+                budget.spend(session.backlog() - backlog_before);
                 if woken == Woken::Waits {
+                    // It has nothing more. If it still waits, the broker names it again.
                     break;
                 }
             }
             connection.queue_for_response_memory(memory);
             self.shared.recycle_outbox(&mut connection.session);
         }
+        // If it was granted memory for a large response, this was its chance to use it.
         connection.account.end_response_grant();
         self.delivery
             .watch_auto_commits(&mut self.table, slot, self.now.mono);
