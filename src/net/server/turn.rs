@@ -1,20 +1,25 @@
 //! One turn of the loop: every step, in its order.
 //!
+//! One thread serves all clients, and a sync takes far longer than a request. So the loop works in
+//! *turns*: it executes the requests of all ready connections, syncs once, and only then responds.
+//!
 //! 1. **Poll** until the next deadline (`timers.rs`), or not at all if work is left.
 //! 2. **Now:** read both clocks, once.
-//! 3. **Input:** accept, read, decode and execute.
-//! 4. **Flush:** write and sync what was appended, and encode the responses that waited for that.
+//! 3. **Input:** accept, handle what has become due without an event, and then read, decode and
+//!    execute requests.
+//! 4. **Flush:** write and sync what was appended, encode the responses that waited for that, and
+//!    apply changed permissions.
 //! 5. **Complete:** wake long polls and streams, and run one slice of background work.
-//! 6. **Output:** send, as far as sockets and budgets allow.
-//! 7. **Close:** remove finished connections. Slots are freed only here, so no event of this turn
-//!    can reach the next connection in a slot.
-//! 8. **Work ahead:** while clients handle their responses, read and execute the requests of bulk
-//!    connections, which a later turn flushes. Then verify old records for coming fetches.
+//! 6. **Output:** send, as far as the sockets allow, up to a limit for each turn.
+//! 7. **Close:** remove finished connections, and pass free memory to those that wait for it. Slots
+//!    are freed only here, so no event of this turn can reach the next connection in a slot.
+//! 8. **Work ahead:** while clients handle their responses, do work that none of them waits for yet.
 //!
 //! The event loop (`event_loop.rs`, or the simulation) polls, reads the clocks and accepts; the
-//! rest is here. The flush precedes the output, so all clients of a turn share one sync, and no
-//! response overtakes it (`flush.rs`). An error of one connection never ends the loop; only a
-//! failed poll does.
+//! rest is here, in one function for each phase. Each names the files that have its steps, and the
+//! orderings that matter. The main one is that the flush precedes the output, so that no response
+//! overtakes its sync (`flush.rs`). An error of one connection never ends the loop; only a failed
+//! poll does.
 
 use std::time::Duration;
 
@@ -25,15 +30,20 @@ use crate::net::transport::Transport;
 use super::Server;
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Runs the turn up to the flush.
+    /// Runs the turn up to the flush. It normally returns `None`.
     ///
-    /// On a slow disk it may return a pause, in which more requests can join the sync. The caller
-    /// then sleeps for it, polls, and calls [`Server::resume_turn`] before [`Server::finish_turn`].
+    /// On a slow disk it may return a time to wait, so that more requests can share the sync
+    /// (`slow_disk.rs`). The caller then sleeps for that long, polls, and calls
+    /// [`Server::resume_turn`] before [`Server::finish_turn`].
     #[inline]
     pub(crate) fn begin_turn(&mut self, now: Now) -> Option<Duration> {
         self.set_time(now);
         self.input();
-        self.prepare_slow_flush(self.broker.slow_sync_time()?)
+        match self.broker.slow_sync_time() {
+            Some(sync_time) => self.prepare_slow_flush(sync_time),
+            // The usual case: the disk is fast, and the flush follows at once.
+            None => None,
+        }
     }
 
     /// Runs the rest of the turn.
@@ -47,101 +57,133 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.record_duration();
     }
 
+    /// Gives the broker and the sessions this turn's time, before any request runs.
     fn set_time(&mut self, now: Now) {
         self.now = now;
-        // How long the process was stopped or the machine slept. No client times out for that.
+        // Absence is the time for which the process was stopped (`paused`) or the machine slept.
+        // The monotonic clock omits it, so that no client times out for it.
         let absence = self.clock.absence();
+        self.shared.paused = absence.paused;
         self.broker.note_absence(now, absence);
         self.broker.sample_history(now.mono);
-        self.shared.paused = absence.paused;
     }
 
+    /// Handles what has become due without an event, and then executes requests (`input.rs`).
     fn input(&mut self) {
         let now = self.now;
+        // A certificate is renewed before any handshake can use it (`tls/acceptor.rs`).
         self.tls.check_expiry(&mut self.broker, now);
         self.tls.begin_turn(&mut self.table, now.mono);
+        // Connections above the limits get a moment to reveal their protocol (`refused.rs`).
         if self.refused_connections.next_deadline().is_some() {
             self.refused_connections.close_expired(&mut self.table, now);
         }
         self.broker
             .set_connections(self.table.active_count() as u64);
+        // Commits the records that have reached `ack=auto` consumers (`delivery.rs`).
         self.delivery
             .auto_commit(&mut self.table, &mut self.broker, now);
         self.serve_input_queue();
     }
 
+    /// Makes the appends durable, and encodes their responses (`flush.rs`).
     fn flush(&mut self) {
-        // A session cannot see the others, so a request for their list waits for the flush.
+        // A session cannot see the others. So a request for the list of clients waits for the
+        // flush, and finds the list here.
         self.shared
             .list_clients(self.table.active_count(), self.table.sessions());
         self.flush_broker();
         self.respond_after_flush();
+        // This precedes the wakeups, so that a reader whose permission was revoked gets no more
+        // records (`logins.rs`).
         self.enforce_security();
     }
 
+    /// Passes what the flush has published to waiting sessions (`wakeups.rs`), and lets the broker
+    /// do its background work.
     fn complete(&mut self) {
+        // Group members whose join or sync has a result are among the sessions to wake.
         self.broker.wake_members();
         self.wake_sessions();
+        // All responses of this turn are encoded now, and may be sent (`flush.rs`).
         self.release_output();
-        // Background work waits for deferred appends, whose sync begins as soon as it is due.
+        // A tick is one slice of background work. It must not run while appends are deferred, that
+        // is, left for a later flush. A due tick starts their sync, so it does not wait for long.
         if self.is_tick_due() && !self.broker.has_deferred() {
-            // Background work may sync too, and the responses need not wait for that.
+            // A tick may sync too. On a slow disk, the responses leave first (`slow_disk.rs`).
             if self.broker.slow_sync_time().is_some() {
                 self.early_output();
             }
             self.broker.tick(&*self.clock);
         }
+        // The broker delays some warnings about refused requests. For example, a topic that a
+        // client did not find may be created a moment later.
         if self.broker.refusals_deadline().is_some() {
-            // Logs the warnings about refused requests that were delayed until now.
             self.broker.log_missing(self.now.mono);
         }
+        // The broker's own turn ends here, earlier than the loop's: see `work_ahead`.
         self.broker.end_turn();
     }
 
+    /// Sends the queued output (`output.rs`).
     fn output(&mut self) {
+        // Output that had to wait for the page cache joins the queue first.
         self.retry_cold();
         self.send_output_queue();
+        // On a slow disk, the next sync is timed from these responses (`slow_disk.rs`).
         self.note_slow_flush_responded();
     }
 
+    /// Finds the connections that must end, removes them, and reuses their memory.
     fn close(&mut self) {
         let now = self.now.mono;
+        // Peers that hold on to memory (`budgets.rs`) or to deleted files (`deleted_files.rs`).
         self.check_stalls();
         self.check_deleted_files();
+        // Finished connections that linger until their output is delivered, and peers whose
+        // machines no longer respond (`delivery.rs`). A stop waits longer while bytes arrive.
         let is_stopping = self.stop.is_some();
-        if self
-            .delivery
-            .close_lingering(&mut self.table, &mut self.buffer, now, is_stopping)
-        {
+        let has_delivered =
+            self.delivery
+                .close_lingering(&mut self.table, &mut self.buffer, now, is_stopping);
+        if has_delivered {
             self.extend_stop();
         }
         self.delivery.drop_silent(&mut self.table, now);
         self.remove_dead();
+        // This is last, to pass on the memory that output and removals have freed (`budgets.rs`).
         self.grant_memory();
     }
 
+    /// Uses the time in which clients handle their responses.
+    ///
+    /// Bulk connections, which send a lot at once, are read only now, so that they have delayed no
+    /// response (`bulk.rs`). The broker's turn runs from the first request to `Broker::end_turn`.
+    /// So for the broker, their requests begin the next turn, and a later flush covers them.
     fn work_ahead(&mut self) {
-        // For the broker, this turn is over. Background work that it made due runs in the next one.
+        // When the broker next has something to do. This limits the next poll, and tells the next
+        // turn whether to run a tick.
         self.broker_deadline = self.broker.next_deadline();
         if !self.table.queues.bulk_input.is_empty() {
             self.serve_bulk_queue();
         }
-        // Verifies the old records that fetches will want next, unless a client would wait for
-        // that.
+        // Old records have their checksums checked before they are sent. The broker checks those
+        // that lagging consumers will fetch next, unless a connection would have to wait for that.
         if self.broker.wants_check_ahead() && !self.table.has_work() {
             self.broker.check_ahead();
         }
     }
 
-    /// Reports the turn's duration to the metrics, including pauses that the monotonic clock omits.
+    /// Reports the turn's duration to the metrics. It adds the time for which the process was
+    /// stopped or blocked during the turn, which the monotonic clock omits.
     fn record_duration(&mut self) {
         self.turn_end = self.clock.mono();
-        let paused = self
+        let absent = self
             .clock
             .absence()
             .paused
             .saturating_sub(self.shared.paused);
-        let duration = self.turn_end.saturating_sub(self.now.mono) + paused;
+        let duration = self.turn_end.saturating_sub(self.now.mono) + absent;
         self.broker.note_turn(duration);
     }
 }
