@@ -4,9 +4,9 @@
 //! the loop polls for it. Three things depend on it:
 //!
 //! - **Auto-commit.** `ack=auto` commits a record once it is delivered.
-//! - **Linger.** A finished connection stays open until its output is delivered. A close with
-//!   unread input discards the bytes in flight, and the kernel keeps a closed socket only for some
-//!   minutes, while a reader may pause for any time.
+//! - **Linger.** A finished connection *lingers*: it stays open until its output is delivered. A
+//!   close with unread input discards the bytes in flight, and the kernel keeps a closed socket only
+//!   for some minutes, while a reader may pause for any time.
 //! - **Silence.** A peer whose machine acknowledges nothing is dropped. A peer that only does not
 //!   read is kept, because its machine still reports a full window.
 
@@ -30,8 +30,8 @@ const AUTO_COMMITS_PER_TURN: usize = 16;
 const AUTO_COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const AUTO_COMMIT_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// After so long without a delivery, the partitions that a consumer has lost no longer wait for its
-/// records in flight.
+/// When a partition moves to another consumer, its new owner waits for the records that are in
+/// flight to the old one. After this long without a delivery to the old one, that wait ends.
 const REVOCATION_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// The interval between the checks of a lingering connection, normally and during a stop.
@@ -87,7 +87,8 @@ impl DeliveryChecks {
         (!table.queues.auto_commit.is_empty()).then_some(self.auto_commit_interval)
     }
 
-    /// Follows each send.
+    /// Follows each send: starts to watch the peer for silence, and commits what is delivered
+    /// already.
     pub(super) fn note_sent<F: Fs>(
         &mut self,
         connection: &mut Connection<F, impl Transport>,
@@ -139,6 +140,7 @@ impl DeliveryChecks {
             has_committed |= commit_delivered(connection, broker, now);
             if connection.session.has_pending_auto_commits() {
                 if time_without_delivery(connection, now.mono) >= REVOCATION_WAIT_MAX {
+                    // The new owners of partitions that it has lost stop waiting for it.
                     broker.give_up(connection.session.id());
                 }
                 table.queues.auto_commit.push(slot);
@@ -199,7 +201,8 @@ impl DeliveryChecks {
         table: &mut Table<impl Fs, impl Transport>,
         now: Duration,
     ) {
-        // Each client that connects for a single request leaves an entry.
+        // Closing a connection leaves its entry, so clients that connect for a single request
+        // would make the queue grow.
         if self.silence.len() > 2 * table.len() + CLOSED_ENTRIES_MAX {
             self.silence.retain(|id| table.find(id).is_some());
         }
@@ -231,6 +234,8 @@ pub(super) fn commit_delivered<F: Fs>(
     let id = connection.session.id();
     let delivered_bytes = connection.delivered_bytes();
     let mut has_committed = false;
+    // A receipt names the records that end at some position of the output. `Broker::taken` commits
+    // them.
     while let Some(client) = connection.session.lines_mut()
         && let Some((consume, partition, next_offset)) = client.next_receipt(delivered_bytes)
     {

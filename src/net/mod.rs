@@ -4,15 +4,19 @@
 //! bytes mean is the job of a connection's session, which sees the broker but no socket. Nothing
 //! below this module reads the system's time: it is given the time, or a `Clock`.
 //!
-//! Read it in this order:
+//! Read it in this order. `Server` is one type, whose methods are spread over the files of
+//! `server/` by subject.
 //!
 //! | File | Subject |
 //! |---|---|
 //! | `event_loop.rs` | [`EventLoop`] polls, accepts, and runs one turn of the server |
 //! | `server/turn.rs` | the phases of a turn, and every step in its order |
+//! | `../work.rs` | the unit of work, and the budgets that keep a turn short |
 //! | `table.rs`, `queues.rs` | the slab, and the queues in which connections wait |
+//! | `../session/mod.rs` | its header lists what the loop asks of a session |
 //! | `connection.rs`, `readiness.rs` | one socket, and the way to its read and write buffers |
-//! | `server/input.rs` | which connections are read |
+//! | `server/input.rs`, `load.rs` | which connections are read |
+//! | `server/bulk.rs` | how connections that send a lot are kept from delaying the others |
 //! | `server/flush.rs` | why no response overtakes its sync |
 //! | `server/wakeups.rs` | long polls and streams |
 //! | `server/output.rs` | which connections are sent to |
@@ -22,7 +26,7 @@
 //!
 //! | Concern | Files |
 //! |---|---|
-//! | latency under load | `server/bulk.rs`, `server/slow_disk.rs` |
+//! | latency on a slow disk | `server/slow_disk.rs` |
 //! | memory | `memory.rs`, `server/budgets.rs`, `stall.rs`, `heap.rs` |
 //! | listening | `bind.rs`, `listener.rs`, `control.rs`, `rules.rs`, `options.rs` |
 //! | admission | `refused.rs`, `server/logins.rs` |

@@ -1,7 +1,7 @@
 //! What a connection knows about its socket.
 //!
 //! Events are edge-triggered: each change is reported once. So the connection remembers an event
-//! until a read or write shows that it no longer holds.
+//! ([`Readiness`], in `transport.rs`) until a read or write shows that it no longer holds.
 
 use super::transport::Readiness;
 
@@ -24,7 +24,8 @@ pub(super) struct SocketState {
 enum Eof {
     NotReported,
     Reported,
-    /// The peer has also been probed for whether it still reads.
+    /// The peer has also been sent a probe, which it answers with a reset if it has closed the
+    /// connection rather than only ended its output (`Connection::detect_closed_peer`).
     Probed,
 }
 

@@ -100,7 +100,8 @@ impl Refused {
         }
     }
 
-    /// Refuses those that have sent nothing for too long.
+    /// Ends the connections that have not revealed their protocol in time. Each first gets one more
+    /// read, and then the reason as a line where that is possible.
     pub(super) fn close_expired(&mut self, table: &mut Table<impl Fs, impl Transport>, now: Now) {
         self.expiring.retain(|&(id, was_silent)| {
             let Some((slot, connection)) = table

@@ -1,9 +1,13 @@
 //! The slab of connections, and the queues of those that have something to do.
 //!
-//! An ordinary turn does not scan the slab. Whoever changes a connection calls [`Table::reschedule`], which
-//! puts it into the queues for input, flush, output or close. The server fills the other queues
-//! itself, in `defer_responses`, `await_page_cache` and `watch_auto_commits`. Readiness is edge-triggered, so a connection that
-//! is in no queue is not visited again until its peer acts.
+//! Most connections are idle, so an ordinary turn does not scan the slab. Each phase takes its
+//! connections from a queue of *slots*, which are indexes into the slab. Code that changes a
+//! connection calls [`Table::reschedule`], which puts it into the queues for input, flush, output
+//! or close. The server fills the other queues itself, in `defer_responses`, `await_page_cache` and
+//! `watch_auto_commits`.
+//!
+//! Poll reports each change of a socket only once. So a connection that is in no queue is not
+//! visited again until its peer acts, and a missing `reschedule` makes it hang.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -25,7 +29,8 @@ use super::transport::Transport;
 #[derive(Debug)]
 pub(super) struct Table<F: Fs, T> {
     slots: Slab<Connection<F, T>>,
-    /// The generation of the next connection's id.
+    /// The generation of the next connection's id, which tells it from earlier connections in the
+    /// same slot.
     generation: u32,
     active: Active,
     pub(super) queues: Queues,
@@ -39,15 +44,17 @@ pub(super) struct Table<F: Fs, T> {
 pub(super) struct Queues {
     /// For the input phase.
     pub(super) input: SlotQueue,
-    /// For the input at the end of a turn. Bulk connections wait here instead of in `input`.
+    /// For the input at the end of a turn. Bulk connections, which send a lot at once, wait here
+    /// instead of in `input` (`server/bulk.rs`).
     pub(super) bulk_input: SlotQueue,
     /// For the next flush.
     pub(super) flush: SlotQueue,
-    /// For the flush that ends a deferral. Bulk connections wait here instead of in `flush`.
+    /// For the flush of bulk appends, which the broker may defer for several turns. Bulk
+    /// connections wait here instead of in `flush` (`server/flush.rs`).
     pub(super) deferred_flush: SlotQueue,
     /// For the output phase.
     pub(super) output: SlotQueue,
-    /// For their next output to be loaded into the page cache.
+    /// For their next output, which is still on the disk, to be loaded into the page cache.
     pub(super) cold: SlotQueue,
     /// For the delivery of records that `ack=auto` then commits.
     pub(super) auto_commit: SlotQueue,
@@ -97,13 +104,13 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.enqueue(slot);
     }
 
-    /// [`Self::reschedule`] for a connection whose buffers have not changed.
+    /// [`Self::reschedule`] without the recount of memory, for a connection whose buffers have not
+    /// changed. Both also stop counting a refused or closing connection against the limits.
     #[inline]
     pub(super) fn enqueue(&mut self, slot: usize) {
         let (Some(connection), queues) = (self.slots.get(slot), &mut self.queues) else {
             return;
         };
-        // A refused or closing connection no longer counts against the limits.
         if !connection.is_active() {
             self.active.remove(slot, &connection.peer);
         }
@@ -184,7 +191,8 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.slots.is_empty()
     }
 
-    /// How many connections count against `--max-connections`.
+    /// How many connections are active, that is, neither refused nor closing. Only those count
+    /// against `--max-connections`.
     pub(super) fn active_count(&self) -> usize {
         self.active.count
     }
@@ -228,7 +236,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         Some((slot, self.slots.get_mut(slot)?, &mut self.memory))
     }
 
-    /// The sessions of the connections that are served.
+    /// The sessions of the active connections.
     pub(super) fn sessions(&self) -> impl Iterator<Item = &Session<F>> {
         self.connections()
             .filter(|&(slot, _)| self.active.slots.contains(slot))

@@ -1,7 +1,17 @@
 //! Keeps connections that send a lot, such as a backfill, from delaying the others.
 //!
-//! A bulk connection is read at the end of a turn, when the others have their responses, and only for a short slice. For the broker, that
-//! is the start of the next turn's input. The flush of its appends may be deferred: see `flush.rs`.
+//! Reading, appending and syncing megabytes takes milliseconds, for which every small request of
+//! the same turn would wait. So such a *bulk* connection is treated differently:
+//!
+//! 1. One large input makes it a bulk connection ([`Bulk::classify`]). From then on, it waits in the
+//!    table's `bulk_input` queue instead of in `input`.
+//! 2. That queue is served at the end of a turn, when the others have their responses, and only for
+//!    a short *slice* while they are active. For the broker, this begins the next turn's input.
+//! 3. Under `--fsync always`, the broker *defers* these appends: it gathers them over several turns,
+//!    and then syncs them in the background (`broker/write/deferred.rs`). No bulk connection is read
+//!    during that sync.
+//! 4. The connection waits in the `deferred_flush` queue until a flush has taken all deferred
+//!    appends. Then it gets its responses (rule 2 in `flush.rs`).
 
 use std::time::Duration;
 
@@ -13,18 +23,21 @@ use crate::work::Budget;
 
 use super::Server;
 
-/// A connection that has so much input at once is a bulk connection, until it has had less [`SMALL_INPUTS_MAX`] times in a row.
+/// An input of this size makes a connection a bulk connection, until it has had
+/// [`SMALL_INPUTS_MAX`] smaller inputs in a row.
 const LARGE_INPUT_BYTES: usize = 128 << 10;
 const SMALL_INPUTS_MAX: u8 = 8;
 
-/// For so long after another client's request, bulk input comes in slices. They cost more for each record than a whole read budget.
+/// For this long after another client's request, bulk input is read in slices. Otherwise it is not,
+/// because slices cost more for each record than a whole read budget.
 const SLICING_TIME: Duration = Duration::from_millis(100);
 
-/// A slice is this fraction of the read budget, or one read.
+/// The smallest slice is the read budget divided by this, and at least one read.
 const SLICES_PER_BUDGET: usize = 4;
 
-/// After a long turn it has one byte for so many nanoseconds, so that other clients do not starve a backfill. This must be slower than
-/// a disk: otherwise each slice would make the next sync longer, and that the next slice larger.
+/// After a long turn, the slice grows to one byte for each this many nanoseconds of the turn, so
+/// that other clients do not starve a backfill. This rate must be slower than a disk: otherwise
+/// each slice would make the next sync longer, and that the next slice larger.
 const NANOS_PER_BYTE: u128 = 16;
 
 /// The interval at which background syncs are polled.
@@ -86,6 +99,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             let least = READ_BYTES.max(self.limits.read_budget / SLICES_PER_BUDGET);
             slice = slice.min(share.max(least));
         }
+        // A unit of work is one byte processed, so the slice serves as both limits: on the work of
+        // all bulk connections together, and on the bytes that each one reads.
         let budget = Budget::new(slice);
         self.buffer.budget = self.limits.read_budget.min(slice);
         self.broker.begin_bulk_input();

@@ -73,7 +73,8 @@ pub(crate) struct Server<F: Fs, T> {
 
     limits: Limits,
     pub(super) max_connections_per_ip: Option<u32>,
-    /// The work budget of each of the input, output and close phases.
+    /// The work budget of each of the input, output and close phases, in the unit of `work.rs`: one
+    /// byte processed, or roughly a nanosecond.
     phase_work: usize,
 
     /// When this turn began.
@@ -89,7 +90,7 @@ pub(crate) struct Server<F: Fs, T> {
     bulk: Bulk,
 
     // Flush and complete.
-    /// Whether a bulk connection needs its results from the very next flush.
+    /// Whether a bulk connection needs its results from the very next flush (rule 2 in `flush.rs`).
     must_end_deferral: bool,
     slow_disk: SlowDisk,
     /// The connections that had not logged in when they were last checked.
@@ -97,7 +98,7 @@ pub(crate) struct Server<F: Fs, T> {
     wakeups: Wakeups,
 
     // Output and close.
-    /// When the connections in the `cold` queue try again.
+    /// When the connections whose output was not in the page cache try again.
     cold_retry: Duration,
     /// Memory for the slots that a visit of the output queue skips.
     skipped: Vec<usize>,

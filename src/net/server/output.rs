@@ -1,4 +1,10 @@
 //! The output phase: which connections are sent to in a turn, and what follows a send.
+//!
+//! Large responses must not make a turn long, so the phase has a budget of work (`work.rs`). Once
+//! that is spent, only small output is still sent. The other connections come first in the next turn.
+//!
+//! Output is *cold* if it is a file range that is not in the page cache, so that sending it would
+//! block the loop. The connection then waits in the `cold` queue while the kernel loads the range.
 
 use std::time::Duration;
 
@@ -17,8 +23,10 @@ const SMALL_OUTPUT_BYTES: u64 = 16 * 1024;
 const COLD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Sends to each queued connection once, with the budget that early output has left.
+    /// Sends to each queued connection once.
     pub(super) fn send_output_queue(&mut self) {
+        // On a slow disk, output that left before the sync has used part of this budget. It may
+        // have exceeded its half, but the responses that waited for the sync still get theirs.
         let used = std::mem::take(&mut self.slow_disk.output_work);
         let budget = Budget::new(self.phase_work - used.min(self.phase_work / 2));
         self.visit_output_queue(|server, slot| {
@@ -48,6 +56,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
     }
 
+    /// Whether the connection may be sent to: the budget is not spent, or its output is small.
     #[inline]
     pub(super) fn fits_budget(&self, slot: usize, budget: Budget) -> bool {
         let connection = self.table.get(slot);
@@ -92,6 +101,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.table.reschedule(slot);
     }
 
+    /// Puts a connection with cold output into the `cold` queue.
     fn await_page_cache(&mut self, slot: usize) {
         // The first connection sets the time, so that later ones cannot postpone its retry.
         if self.table.queues.cold.is_empty() {

@@ -71,7 +71,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
     }
 
-    /// Follows the output phase.
+    /// Follows the output phase. If this turn's flush was slow, it records when the responses left,
+    /// from which the next pause is measured.
     #[inline]
     pub(super) fn note_slow_flush_responded(&mut self) {
         if let Some(writes) = self.slow_disk.writes.take() {

@@ -18,7 +18,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.table.has_work() || self.wakeups.has_work() || self.broker.wants_check_ahead() {
             return Some(Duration::ZERO);
         }
-        // This is at most a millisecond, the resolution of poll, so it delays no deadline by more.
+        // Bulk connections (`bulk.rs`) ask for at most a millisecond. That is the resolution of
+        // poll, so skipping the other deadlines delays none of them by more.
         if let Some(timeout) = self.bulk_timeout() {
             return Some(timeout);
         }
@@ -32,7 +33,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // Input: a TLS handshake times out.
         let handshake = self.tls.handshake_deadline();
         // Input: a connection above the limit has not revealed its protocol in time.
-        let refusal = self.refused_connections.next_deadline();
+        let over_limit = self.refused_connections.next_deadline();
         // Input and close: `ack=auto` consumers, or a stop, wait for bytes to be delivered.
         let interval = self
             .delivery
@@ -44,27 +45,28 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let login = self.unauthenticated.next_deadline();
         // Flush and complete: a long poll or a group member times out, or background work is due.
         let broker = self.broker_deadline;
-        // Complete: a warning about refused requests was delayed until now.
+        // Complete: the broker logs a warning about refused requests that it has delayed.
         let warning = self.broker.refusals_deadline();
         // Output: file ranges may have reached the page cache.
         let cold = (!self.table.queues.cold.is_empty()).then_some(self.cold_retry);
-        // Close: peers with partial requests or contended memory are checked for progress.
+        // Close: peers are checked for progress, if they have sent part of a request or hold
+        // memory that others wait for.
         let stall = self.stall_check;
         // Close: unread responses may have kept a deleted file open for too long.
         let deleted = self.deleted.next_check;
-        // Close: a lingering connection is checked.
+        // Close: a finished connection is checked for whether its output has been delivered.
         let linger = self.delivery.linger.next_deadline();
         // Close: a peer with bytes in flight is checked for silence.
         let silence = self.delivery.silence.next_deadline();
         // After the turn: a stop gives up on the remaining connections.
         let stop = self.stop.as_ref().map(Stop::deadline);
         earliest(&[
-            cert, handshake, refusal, delivery, security, login, broker, warning, cold, stall,
+            cert, handshake, over_limit, delivery, security, login, broker, warning, cold, stall,
             deleted, linger, silence, stop,
         ])
     }
 
-    /// Whether the broker has background work for this turn.
+    /// Whether the broker has background work for this turn, which `Broker::tick` then does.
     pub(super) fn is_tick_due(&self) -> bool {
         self.broker_deadline.is_some_and(|at| at <= self.now.mono)
     }
