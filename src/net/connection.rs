@@ -29,7 +29,6 @@ use crate::session::input::ReadBuffer;
 use crate::session::{Session, Turn};
 use crate::work;
 
-use super::delivery::Delivery;
 use super::load::Load;
 use super::memory::{Account, Memory};
 use super::readiness::SocketState;
@@ -60,7 +59,6 @@ pub(super) struct Connection<F: Fs, T> {
     socket: SocketState,
     /// Set while the next bytes of its output are not in the page cache.
     cold: Option<ColdWait>,
-    /// How much of its output had reached the peer's machine at the last check.
     pub(super) delivery: Delivery,
     /// How demanding its recent input was, which decides when its next input is read.
     pub(super) load: Load,
@@ -94,6 +92,19 @@ enum ColdWait {
     Sleeping { since: Duration },
     /// The next output phase tries again.
     RetryDue { since: Duration },
+}
+
+/// How far its output had got at the last check. A send only copies bytes into this machine's
+/// socket buffer. They are *in flight* until the peer's machine acknowledges them, and then
+/// *delivered*. No event reports that, so `delivery.rs` checks it periodically.
+#[derive(Debug, Default)]
+pub(super) struct Delivery {
+    /// The bytes in flight at the last check of a lingering connection.
+    pub(super) in_flight_bytes: u64,
+    /// The delivered bytes at the last check of an `ack=auto` consumer.
+    pub(super) delivered_bytes: u64,
+    /// When that number was last seen to grow.
+    pub(super) progressed_at: Duration,
 }
 
 // Events, and which phase of the turn the connection is ready for.
@@ -233,7 +244,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
                 Err(error) => return self.fail("reading", &error),
             }
         }
-        // A long poll or stream can wait indefinitely, and the peer's close may be reported already.
+        // A session that has begun a long poll or a stream may not read again for a long time. If
+        // the peer's close came with the request, no further event will report it.
         if self.session.is_waiting() {
             self.detect_closed_peer();
         }

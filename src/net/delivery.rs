@@ -47,17 +47,6 @@ const SILENCE_MAX: Duration = Duration::from_mins(2);
 /// About how many entries of closed connections the silence queue keeps.
 const CLOSED_ENTRIES_MAX: usize = 1024;
 
-/// What the last checks saw of one connection.
-#[derive(Debug, Default)]
-pub(super) struct Delivery {
-    /// The bytes in flight at the last check of a lingering connection.
-    pub(super) in_flight_bytes: u64,
-    /// The delivered bytes at the last check of an `ack=auto` consumer.
-    delivered_bytes: u64,
-    /// When that number was last seen to grow.
-    pub(super) progressed_at: Duration,
-}
-
 /// Schedules the checks. The consumers wait in the table's `auto_commit` queue.
 #[derive(Debug)]
 pub(super) struct DeliveryChecks {
