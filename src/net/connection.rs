@@ -421,10 +421,10 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// reading.
     ///
     /// Over TCP, a close looks like the half-close of `printf 'TAIL t\n' | nc`, whose peer still
-    /// reads. Only sending tells them apart, because a closed socket responds with a reset. So after
-    /// the peer's EOF, a connection that waits with nothing to send sends one *probe*, a byte of
-    /// urgent data. That is outside the stream, so the peer's program does not see it. Over TLS, the
-    /// probe is a key update.
+    /// reads. Only sending tells them apart, because a closed socket responds with a reset. So
+    /// after the peer's EOF, a connection that waits with nothing to send sends one *probe*, a byte
+    /// of urgent data. That is outside the stream, so the peer's program does not see it. Over TLS,
+    /// the probe is a key update.
     fn detect_closed_peer(&mut self) {
         if self.socket.is_closed {
             self.stage = Stage::Dead;

@@ -5,8 +5,8 @@
 //!
 //! - **Auto-commit.** `ack=auto` commits a record once it is delivered.
 //! - **Linger.** A finished connection *lingers*: it stays open until its output is delivered. A
-//!   close with unread input discards the bytes in flight, and the kernel keeps a closed socket only
-//!   for some minutes, while a reader may pause for any time.
+//!   close with unread input discards the bytes in flight, and the kernel keeps a closed socket
+//!   only for some minutes, while a reader may pause for any time.
 //! - **Silence.** A peer whose machine acknowledges nothing is dropped. A peer that only does not
 //!   read is kept, because its machine still reports a full window.
 

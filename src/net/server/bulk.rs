@@ -3,13 +3,13 @@
 //! Reading, appending and syncing megabytes takes milliseconds, for which every small request of
 //! the same turn would wait. So such a *bulk* connection is treated differently:
 //!
-//! 1. One large input makes it a bulk connection ([`Bulk::classify`]). From then on, it waits in the
-//!    table's `bulk_input` queue instead of in `input`.
+//! 1. One large input makes it a bulk connection ([`Bulk::classify`]). From then on, it waits in
+//!    the table's `bulk_input` queue instead of in `input`.
 //! 2. That queue is served at the end of a turn, when the others have their responses, and only for
 //!    a short *slice* while they are active. For the broker, this begins the next turn's input.
-//! 3. Under `--fsync always`, the broker *defers* these appends: it gathers them over several turns,
-//!    and then syncs them in the background (`broker/write/deferred.rs`). No bulk connection is read
-//!    during that sync.
+//! 3. Under `--fsync always`, the broker *defers* these appends: it gathers them over several
+//!    turns, and then syncs them in the background (`broker/write/deferred.rs`). No bulk connection
+//!    is read during that sync.
 //! 4. The connection waits in the `deferred_flush` queue until a flush has taken all deferred
 //!    appends. Then it gets its responses (rule 2 in `flush.rs`).
 

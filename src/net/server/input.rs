@@ -6,13 +6,13 @@
 //! and handlers add their work to a counter of the thread (`work.rs`), and the budget compares that
 //! counter with its value at the start. It need not be passed to the code that it measures.
 //!
-//! Round robin alone is slow for a cheap request. Suppose that 100 connections are queued whose
-//! requests each take a whole budget, and that a heartbeat arrives after them. It would wait for 100
-//! turns. So when the budget ends before the queue does, a second budget goes to the *light*
-//! connections, whose last input took little work, and then to new ones.
+//! Round robin alone is slow for a cheap request. Suppose that 100 connections are queued that each
+//! take half a budget, and that a heartbeat arrives after them. It would wait for 50 turns. So when
+//! the budget ends before the queue does, a second budget goes to the *light* connections, whose
+//! last input took little work, and then to new ones.
 //!
-//! *Bulk* connections, which send a lot at once, are not in this queue. `bulk.rs` serves them at the
-//! end of the turn, also through [`Server::serve`].
+//! *Bulk* connections, which send a lot at once, are not in this queue. `bulk.rs` serves them at
+//! the end of the turn, also through [`Server::serve`].
 
 use crate::fs::Fs;
 use crate::net::load::Cost;
@@ -118,7 +118,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
 
         if !connection.session.awaits_flush() {
-            // The flush adds no response, so an empty outbox does not need its buffer.
+            // No response will follow from the flush, so an empty outbox can give up its buffer.
             self.shared.recycle_outbox(&mut connection.session);
         } else if was_bulk {
             // It was served as a bulk connection, so the broker may put off the sync of these

@@ -1,7 +1,8 @@
 //! The output phase: which connections are sent to in a turn, and what follows a send.
 //!
 //! Large responses must not make a turn long, so the phase has a budget of work (`work.rs`). Once
-//! that is spent, only small output is still sent. The other connections come first in the next turn.
+//! that is spent, only small output is still sent. The other connections come first in the next
+//! turn.
 //!
 //! Output is *cold* if it is a file range that is not in the page cache, so that sending it would
 //! block the loop. The connection then waits in the `cold` queue while the kernel loads the range.

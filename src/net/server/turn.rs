@@ -13,7 +13,8 @@
 //! 6. **Output:** send, as far as the sockets allow, up to a limit for each turn.
 //! 7. **Close:** remove finished connections, and pass free memory to those that wait for it. Slots
 //!    are freed only here, so no event of this turn can reach the next connection in a slot.
-//! 8. **Work ahead:** while clients handle their responses, do work that none of them waits for yet.
+//! 8. **Work ahead:** while clients handle their responses, read from connections that send a
+//!    lot, and check old records for coming fetches.
 //!
 //! The event loop (`event_loop.rs`, or the simulation) polls, reads the clocks and accepts; the
 //! rest is here, in one function for each phase. Each names the files that have its steps, and the
@@ -157,9 +158,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// Uses the time in which clients handle their responses.
     ///
-    /// Bulk connections, which send a lot at once, are read only now, so that they have delayed no
-    /// response (`bulk.rs`). The broker's turn runs from the first request to `Broker::end_turn`.
-    /// So for the broker, their requests begin the next turn, and a later flush covers them.
+    /// Bulk connections, which send a lot at once, are read only now, so that they delay no
+    /// response of this turn (`bulk.rs`). The broker has already ended its turn in the complete
+    /// phase. So for the broker, their requests begin the next turn, and a later flush covers them.
     fn work_ahead(&mut self) {
         // When the broker next has something to do. This limits the next poll, and tells the next
         // turn whether to run a tick.

@@ -5,9 +5,9 @@
 //! encode the response or the next records. That is a *wakeup*.
 //!
 //! One append can wake thousands of sessions, and a lagging stream always has more to send. So
-//! wakeups have a *budget*, a limit on what they produce in one turn. A session that cannot finish
-//! is not named by the broker again, so the loop must remember it. It returns through the `retries`
-//! queue:
+//! wakeups have a *budget*, a limit on what they produce in one turn. The broker names a connection
+//! only once for each change, so the loop must remember a session that had to stop early. Such a
+//! session returns through the `retries` queue:
 //!
 //! | It stopped because | It joins `retries` |
 //! |---|---|
@@ -143,7 +143,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 // A notice tells a consumer that its partitions have changed or its CONSUME has
                 // ended. It is never held back, because other members of the group wait for it.
                 if is_held_back && !self.broker.has_notice(id) {
-                    // A send, the end of the quota's wait or a grant of memory resumes it.
+                    // It resumes after a send, after its quota's wait, or when memory is free.
                     connection.is_stream_paused |= must_pause;
                     break;
                 }
@@ -161,14 +161,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 });
                 budget.spend(session.backlog() - backlog_before);
                 if woken == Woken::Waits {
-                    // It has nothing more. If it still waits, the broker names it again.
+                    // It has nothing more for now. The broker names it again after the next change.
                     break;
                 }
             }
+            // If records were held back for lack of memory, it now queues for a grant: the right
+            // to one large response (`memory.rs`).
             connection.queue_for_response_memory(memory);
             self.shared.recycle_outbox(&mut connection.session);
         }
-        // If it was granted memory for a large response, this was its chance to use it.
+        // If it came here with a grant, it has had its chance to use that.
         connection.account.end_response_grant();
         self.delivery
             .watch_auto_commits(&mut self.table, slot, self.now.mono);
