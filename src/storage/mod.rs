@@ -1,8 +1,9 @@
-//! The log engine: a partition is a [`Log`], a sequence of append-only segments.
+//! The log engine: stores each partition as a [`Log`], a sequence of append-only segments.
 //!
-//! An offset is found by a floor map from base offset to segment, a binary search over the mapped
-//! sparse index, and a short scan (`read/lookup.rs`). The engine is given bytes and the time, and
-//! never sees a socket or a clock.
+//! A read finds an offset in three steps (`read/lookup.rs`). A floor map from base offset to
+//! segment gives the segment, a binary search over its memory-mapped sparse index gives a nearby
+//! position, and a short scan from there gives the batch. Callers pass in the bytes and the current
+//! time, so the engine uses neither a socket nor a clock.
 //!
 //! Read the folders in this order. The `mod.rs` of each names its files.
 //!
@@ -16,19 +17,21 @@
 //! | `journal` | copies of small appends, so that one sync covers many partitions | |
 //! | `data_dir` | checkpoints, topics and all other files | `LogManager` |
 //!
-//! Its rules, each with a test:
+//! The engine keeps these invariants, and each has a test:
 //!
-//! 1. Base offsets rise strictly and equal the file names.
-//! 2. Every segment but the last is sealed and trimmed; under `fsync=always` synced before the next exists.
-//! 3. Index rows rise strictly and each is an entry's start.
-//! 4. A lookup passes over less than `index.interval.bytes` plus one entry.
-//! 5. `read(o)`, for every o from log start to log end, gives the first existing record at or above o.
-//! 6. Timestamps in the time index never fall.
-//! 7. The active segment is never deleted; log start and log end never go back.
-//! 8. No record that was acknowledged as durable is lost by a crash after any operation.
-//! 9. Append is all or nothing; on an error the log is cut back; if that fails too, or an fsync fails, the partition is
-//!    read-only.
-//! 10. A fresh rebuild of all indexes gives the same answers.
+//! 1. The base offsets of the segments rise strictly, and equal their file names.
+//! 2. Every segment but the last is *sealed*: it takes no appends, and its index files have no
+//!    preallocated space. Under `fsync=always`, a segment is synced before the next one exists.
+//! 3. The entries of an offset index rise strictly, and each points to the start of a batch.
+//! 4. A lookup scans fewer bytes than `index.interval.bytes` plus one batch.
+//! 5. A read at any offset from the log start to the log end returns the first existing record at
+//!    or above that offset.
+//! 6. The timestamps in a time index never fall.
+//! 7. The active segment is never deleted. The log start and log end offsets never decrease.
+//! 8. A crash at any moment loses no record that was acknowledged as durable.
+//! 9. An append is all or nothing: after an error, the log is truncated to its previous end. If
+//!    that truncation fails too, or an fsync fails, the partition becomes read-only.
+//! 10. Lookups give the same answers after all indexes are rebuilt from the log.
 
 #![forbid(unsafe_code)]
 
@@ -74,7 +77,7 @@ pub use segment::offset_index::{OffsetRow, OffsetRows};
 pub use segment::sparse_index::Row;
 pub use segment::time_index::TimeRow;
 
-/// Earlier paths of these modules, for programs that use them.
+/// Earlier releases had these modules directly in `storage`. Their paths remain valid.
 pub use cleanup::{compaction as cleaner, forecast, retention};
 pub(crate) use log::health::{Availability, Until};
 pub(crate) use log::journaled::SyncTarget;

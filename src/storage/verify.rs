@@ -1,56 +1,63 @@
-//! The checks that a [`Walk`](super::walk::Walk) omits: the records and leader epoch of a batch.
+//! Checks the records and the leader epoch of a stored batch.
 //!
-//! Every scan that judges a segment is a walk, which checks headers, offsets and checksums. Some add a
-//! [`Verifier`] with a [`Depth`]. The differences are deliberate:
+//! Every scan for damage uses a [`Walk`](super::segment::walk::Walk), which checks the header, the
+//! offsets and the checksum of each batch. A walk does not decode the records, and the checksum
+//! does not cover the leader epoch. A scan that needs those checks passes each batch to a
+//! [`Verifier`], and chooses the checks with a [`Depth`]. The scans differ on purpose:
 //!
 //! | Scan | Depth | On damage |
 //! |---|---|---|
 //! | startup, `recovery/scan.rs` | the walk alone | truncates it if it may be a torn write |
 //! | backup, `check_records` in `recovery/copy.rs` | the walk alone | reports it |
 //! | scrubber, `read/scrub.rs` | `Epochs` | reports it |
-//! | backup, `is_provably_intact` in `recovery/copy.rs` | `ExactEpochs` | gives up the proof |
+//! | backup, `is_provably_intact` in `recovery/copy.rs` | `ExactEpochs` | answers false |
 //! | `repair`, `recovery/repair/segment.rs` | `Records` | moves it to a `.damaged` file |
-//! | standby, `recovery/prefix.rs` | `Records` | ends the intact prefix |
+//! | standby, `recovery/prefix.rs` | `Records` | accepts only the batches before it |
 //! | `dump` and `verify`, `dump/segment.rs` | `Records`, `RecordsAndEpochs` | prints it |
 //!
-//! Reads and compaction decode the records that they use, and stop at those that they cannot decode.
+//! Reads and compaction need no verifier: they decode the records that they use, and stop at a
+//! batch that they cannot decode.
 //!
-//! Startup must not look deeper, because it truncates on its verdict. A batch with a valid checksum
-//! was written completely, whatever its records and epoch are.
+//! Startup must not use a verifier, because it truncates what it takes for a torn write. A batch
+//! with a valid checksum was written completely, even if its records or its epoch are wrong.
 
 #![forbid(unsafe_code)]
 
 use std::io;
 
 use crate::format::batch::{self, BatchHead, BatchRecords, STORED_UNPACKED_BYTES_MAX};
-use crate::format::{EntryHead, Layout};
+use crate::format::{DecodeError, EntryHead, Layout};
 
 use super::data_dir::EpochHistory;
 use super::segment::walk::Stretch;
 use super::segment::window::Window;
 
-/// What is checked of a batch that a walk found intact.
+/// Which further checks a batch gets after a walk has found it intact.
 #[derive(Debug, Clone, Copy)]
 #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "for offline tools"))]
 pub(crate) enum Depth<'a> {
-    /// The history allows its leader epoch, which the checksum omits.
+    /// The partition's epoch history must allow the batch's leader epoch.
     Epochs(&'a EpochHistory),
-    /// Its leader epoch is exactly the history's. This also rejects epochs that are allowed only
-    /// because they are unknown or were pruned.
+    /// The batch's leader epoch must equal the one that the history has for its offset. This also
+    /// rejects epochs that `Epochs` allows because that part of the history is unknown or was
+    /// pruned.
     ExactEpochs(&'a EpochHistory),
-    /// Its records can be decoded. 0.2.0 stored batches without decoding them, so a valid checksum
-    /// does not prove that.
+    /// The batch's records must be decodable. Release 0.2.0 stored batches without decoding them,
+    /// so a valid checksum does not prove that.
     Records,
+    /// The checks of both `Records` and `Epochs`.
     RecordsAndEpochs(&'a EpochHistory),
 }
 
-/// What a [`Verifier`] found in an entry.
+/// The result of [`Verifier::check`].
 #[derive(Debug)]
 pub(crate) enum Verdict<'a> {
-    /// A record of version 1 or 2. The walk has decoded it, and it has no epoch.
+    /// A single record in record format 1 or 2. Nothing is left to check: the walk has decoded the
+    /// record, and these formats store no leader epoch.
     Record,
+    /// A Kafka batch (record format 3). Its leader epoch may still be wrong.
     Batch(Batch<'a>),
-    /// A batch whose records cannot be decoded, as a damaged range.
+    /// A batch whose records cannot be decoded. The [`Stretch`] has its positions and offsets.
     Undecodable(Stretch),
 }
 
@@ -76,11 +83,12 @@ impl Batch<'_> {
     }
 }
 
-/// Checks the entries of one segment to a stated depth.
+/// Checks the batches of one segment to a stated depth.
 #[derive(Debug)]
 pub(crate) struct Verifier<'a> {
     layout: Layout,
     depth: Depth<'a>,
+    /// The records of the last compressed batch. The buffer is reused.
     decompressed: Vec<u8>,
 }
 
@@ -93,7 +101,7 @@ impl<'a> Verifier<'a> {
         }
     }
 
-    /// Checks the entry that a walk has just returned.
+    /// Checks the batch that a walk has just returned with this position and header.
     pub(crate) fn check<'b>(
         &'b mut self,
         window: &'b mut Window<'_>,
@@ -104,17 +112,7 @@ impl<'a> Verifier<'a> {
             return Ok(Verdict::Record);
         }
         let bytes = window.entry(position, entry)?;
-        let (depth, buffer) = (self.depth, &mut self.decompressed);
-        let batch = BatchHead::parse(bytes).and_then(|head| {
-            let records = depth
-                .includes_records()
-                .then(|| batch::records(bytes, buffer, STORED_UNPACKED_BYTES_MAX));
-            Ok(Batch {
-                head,
-                records: records.transpose()?,
-                corrected_epoch: depth.corrected_epoch(&head),
-            })
-        });
+        let batch = self.depth.check_batch(bytes, &mut self.decompressed);
         Ok(match batch {
             Ok(batch) => Verdict::Batch(batch),
             Err(error) => Verdict::Undecodable(Stretch {
@@ -129,6 +127,24 @@ impl<'a> Verifier<'a> {
 }
 
 impl Depth<'_> {
+    fn check_batch<'b>(
+        self,
+        bytes: &'b [u8],
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<Batch<'b>, DecodeError> {
+        let head = BatchHead::parse(bytes)?;
+        let records = if self.includes_records() {
+            Some(batch::records(bytes, buffer, STORED_UNPACKED_BYTES_MAX)?)
+        } else {
+            None
+        };
+        Ok(Batch {
+            head,
+            records,
+            corrected_epoch: self.corrected_epoch(&head),
+        })
+    }
+
     fn includes_records(self) -> bool {
         matches!(self, Self::Records | Self::RecordsAndEpochs(_))
     }
@@ -137,7 +153,8 @@ impl Depth<'_> {
         match self {
             Self::Epochs(history) | Self::RecordsAndEpochs(history) => history.correction(head),
             Self::ExactEpochs(history) => {
-                Some(history.epoch_at(head.base_offset)).filter(|it| *it != head.leader_epoch)
+                let expected = history.epoch_at(head.base_offset);
+                (expected != head.leader_epoch).then_some(expected)
             }
             Self::Records => None,
         }
