@@ -1,7 +1,15 @@
-//! Decides whether one entry is intact, and whether an index entry points to such a one.
+//! Decides whether the batch at a position of a segment is intact.
 //!
-//! [`Bounds::good_entry`] has the rules. A checksum alone is not enough: a record of version 1 has
-//! none, and that of a batch omits the base offset.
+//! A checksum alone cannot decide that. A record in format 1 has none, and the checksum of a Kafka
+//! batch does not cover its base offset. So a batch must also fit the segment's [`Bounds`] and
+//! agree with what follows it. [`Bounds::good_entry`] lists the rules.
+//!
+//! A *batch* is a Kafka batch in record format 3 (`Layout::V3`), or a single record in formats 1
+//! and 2. Released names call a batch an `entry`, its header a `head`, and an index entry a `row`.
+//! The *limit* of a [`Window`] is the position up to which the segment is read.
+//!
+//! The checks return two nested results. The outer error is a failed read, and the inner error says
+//! why the batch is damaged.
 
 use std::io;
 use std::ops::Range;
@@ -12,22 +20,23 @@ use crate::storage::segment::offset_index::{OffsetRow, OffsetRows};
 use crate::storage::segment::sparse_index::partition_point;
 use crate::storage::segment::window::Window;
 
-/// From this size on, an entry's length is checked against the index before the entry is read. A
-/// damaged length may reach to the end of the segment.
+/// From this size on, a batch's length is checked against the offset index before the batch is
+/// read. A damaged length could otherwise make a walk read the whole rest of the segment.
 pub(super) const LONG_ENTRY_BYTES: u32 = 64 * 1024;
 
-/// The magic and the offset, with which a record of version 1 begins.
+/// The size of the magic number and the offset, with which a record in format 1 begins.
 const V1_PREFIX_BYTES: usize = 10;
 
 /// A power cut keeps or loses a page as a whole.
 const PAGE_BYTES: u64 = 4096;
 
-/// The offsets and the record format that the entries of a segment must have.
+/// The offsets and the record format that the batches of a segment must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
     /// The segment's base offset.
     pub base: i64,
-    /// Its offsets are below this: the next segment's base offset, or the end that readers may see.
+    /// All its offsets are below this one: the next segment's base offset, or the end of what
+    /// readers may see.
     pub upper: i64,
     /// Its record format.
     pub layout: Layout,
@@ -43,11 +52,11 @@ impl Bounds {
         }
     }
 
-    /// The entry at `position` if it is intact, which means:
+    /// Returns the header and content of the batch at `position` if it is intact, which means:
     ///
     /// 1. Its header is valid, and its offsets are at least `at_least`.
-    /// 2. What follows it contradicts neither its length nor its offset.
-    /// 3. Its checksum matches. A batch is not decompressed.
+    /// 2. What follows it contradicts neither its length nor its base offset.
+    /// 3. Its checksum matches. Its records are not decompressed.
     ///
     /// # Errors
     /// An I/O error.
@@ -60,48 +69,53 @@ impl Bounds {
         self.good_entry_by(window, &Vec::new(), position, at_least)
     }
 
-    /// As [`Bounds::good_entry`], with the offset index as further evidence for the second rule.
+    /// Like [`Bounds::good_entry`], but rule 2 also uses the segment's offset index as evidence.
     pub(in crate::storage) fn good_entry_by<'w>(
         &self,
         window: &'w mut Window<'_>,
-        rows: &dyn OffsetRows,
+        index: &dyn OffsetRows,
         position: u64,
         at_least: i64,
     ) -> io::Result<Result<(EntryHead, Content<'w>), DecodeError>> {
+        // Rule 1.
         let head = match self.good_head(window, position, at_least)? {
             Ok(head) => head,
             Err(error) => return Ok(Err(error)),
         };
         let end = position + u64::from(head.length);
 
-        let covers_other_entry = head.length >= LONG_ENTRY_BYTES
-            && self
-                .first_intact(window, rows_within(rows, position..end), at_least)?
-                .is_some();
-        if covers_other_entry
-            || self.layout == Layout::V1 && !self.has_v1_successor(window, end, &head)?
-        {
-            let reason = Reason::Length(head.length.into());
-            return Ok(Err(DecodeError::Corrupt(reason)));
+        // Rule 2, for the length. It is wrong if the index knows an intact batch inside this one.
+        let wrong_length = || DecodeError::Corrupt(Reason::Length(head.length.into()));
+        if head.length >= LONG_ENTRY_BYTES {
+            let inside = index_entries_inside(index, position..end);
+            if self.first_intact(window, inside, at_least)?.is_some() {
+                return Ok(Err(wrong_length()));
+            }
+        }
+        if self.layout == Layout::V1 && !self.has_v1_successor(window, end, &head)? {
+            return Ok(Err(wrong_length()));
         }
 
-        // A batch after a gap whose successor begins too low has a damaged base offset, unless
-        // the index confirms that offset.
+        // Rule 2, for the base offset. Suppose that offset 10 is expected, this batch claims 74-83,
+        // and the next begins at 20. Then this batch has a damaged base offset, unless the index
+        // confirms it.
+        let follows_gap = head.first_offset > at_least;
         if self.layout == Layout::V3
-            && head.first_offset > at_least
+            && follows_gap
             && let Ok(next) = window.head(self.layout, end)?
             && (at_least..=head.last_offset).contains(&next.first_offset)
-            && !self.is_indexed(rows, position, &head)
+            && !self.is_indexed(index, position, &head)
         {
             return Ok(Err(DecodeError::Corrupt(Reason::Offset(head.first_offset))));
         }
 
+        // Rule 3.
         let content = self.layout.content(window.entry(position, &head)?);
         Ok(content.map(|(_, content)| (head, content)))
     }
 
-    /// The header at `position` if it is valid: it can be parsed, the entry ends within the
-    /// window's limit, and its offsets are possible.
+    /// Returns the header at `position` if it is valid: it can be parsed, the batch ends within the
+    /// window's limit, and its offsets are at least `at_least` and fit the segment.
     ///
     /// # Errors
     /// An I/O error.
@@ -123,7 +137,8 @@ impl Bounds {
         }))
     }
 
-    /// Whether an entry's offsets are at least `at_least`, and fit the segment and its index.
+    /// Whether a batch's offsets are at least `at_least`, below `upper`, and near enough to the
+    /// base offset for the 31 bits of an index entry.
     #[inline]
     pub(super) fn may_hold(&self, head: &EntryHead, at_least: i64) -> bool {
         head.first_offset >= at_least
@@ -131,8 +146,9 @@ impl Bounds {
             && i32::try_from(head.last_offset.saturating_sub(self.base)).is_ok()
     }
 
-    /// Confirms the length of a record of version 1, which has no checksum: at its `end`, the
-    /// window must end or a record with a higher offset must begin.
+    /// Confirms the length of a record in format 1, which has no checksum. At the record's `end`,
+    /// either the window must end, or a record with a higher offset must begin. That next record
+    /// may be incomplete, or partly zeroed by a power cut.
     fn has_v1_successor(
         &self,
         window: &mut Window<'_>,
@@ -150,11 +166,12 @@ impl Bounds {
         Ok(is_successor(found) || is_successor(&fill_unwritten(found, end, next_offset)))
     }
 
-    /// A fast path for records of versions 1 and 2 in memory: the record at the start of `bytes`,
-    /// if they alone prove it intact by the rules of [`Bounds::good_entry`]. It does not compare
-    /// the checksums of records at the `checked` offsets.
+    /// A fast path for record formats 1 and 2, on bytes that are in memory. Returns the record at
+    /// the start of `bytes` if they alone prove it intact by the rules of [`Bounds::good_entry`].
     ///
-    /// `None` does not mean damage: the bytes may end too early, or hold a batch.
+    /// `checked` has the offsets of records whose checksums were verified earlier, and are not
+    /// computed again. `None` does not mean damage: the bytes may end too early, or hold a Kafka
+    /// batch.
     #[must_use]
     #[inline]
     pub fn good_in<'b>(
@@ -166,67 +183,84 @@ impl Bounds {
         let (head, stored) = if checked.is_empty() {
             self.layout.decode(bytes).ok()?
         } else {
+            // `decode_again` skips the checksum, and `decode` verifies it.
             let (head, stored) = self.layout.decode_again(bytes).ok()?;
             if !checked.contains(&head.first_offset) {
                 self.layout.decode(bytes).ok()?;
             }
             (head, stored)
         };
-        let is_length_confirmed = self.layout != Layout::V1 || {
+        if self.layout == Layout::V1 {
+            // Without a checksum, only the header of the next record confirms the length.
             let next = self.layout.head(bytes.get(head.length as usize..)?).ok()?;
-            next.first_offset > head.last_offset && next.first_offset < self.upper
-        };
-        (is_length_confirmed && self.may_hold(&head, at_least)).then_some((head, stored))
+            if next.first_offset <= head.last_offset || next.first_offset >= self.upper {
+                return None;
+            }
+        }
+        self.may_hold(&head, at_least).then_some((head, stored))
     }
 }
 
 /// An index may hold garbage, so its entries count only where the segment confirms them.
 impl Bounds {
-    /// Whether an index entry points to an intact entry with its offset.
+    /// Whether an offset index entry points to an intact batch that ends at the entry's offset, and
+    /// begins at `at_least` or later.
+    pub(in crate::storage) fn points_to_intact_batch(
+        &self,
+        window: &mut Window<'_>,
+        entry: OffsetRow,
+        at_least: i64,
+    ) -> io::Result<bool> {
+        let position = u64::from(entry.position);
+        // A damaged index may have a million garbage entries. Most are refuted cheaply, because the
+        // first bytes at their position do not show the segment's record format.
+        if window.layout_at(position)? != Some(self.layout) {
+            return Ok(false);
+        }
+        let Some(head) = self.indexed_head(window, entry, at_least)? else {
+            return Ok(false);
+        };
+        // The index entry confirms the batch's offset, so a gap before it needs no further check.
+        let checked = self.good_entry(window, position, head.first_offset)?;
+        Ok(checked.is_ok())
+    }
+
+    /// The released name of `points_to_intact_batch`: whether an offset index entry points to an
+    /// intact batch that ends at the entry's offset, and begins at `at_least` or later.
     ///
     /// # Errors
     /// An I/O error.
     pub fn is_met(
         &self,
         window: &mut Window<'_>,
-        row: OffsetRow,
+        entry: OffsetRow,
         at_least: i64,
     ) -> io::Result<bool> {
-        let position = u64::from(row.position);
-        // There may be a million garbage entries. A few bytes refute most of them.
-        if window.layout_at(position)? != Some(self.layout) {
-            return Ok(false);
-        }
-        let Some(head) = self.indexed_head(window, row, at_least)? else {
-            return Ok(false);
-        };
-        // The index confirms the offset, so a gap before the entry needs no further check.
-        let entry = self.good_entry(window, position, head.first_offset)?;
-        Ok(entry.is_ok())
+        self.points_to_intact_batch(window, entry, at_least)
     }
 
-    /// The header that an index entry points to, if it is valid and has that entry's offset.
+    /// The header that an index entry points to, if it is valid and its last offset is the entry's.
     pub(in crate::storage) fn indexed_head(
         &self,
         window: &mut Window<'_>,
-        row: OffsetRow,
+        entry: OffsetRow,
         at_least: i64,
     ) -> io::Result<Option<EntryHead>> {
-        let offset = self.base + i64::from(row.relative);
-        let head = self.good_head(window, row.position.into(), at_least)?;
+        let offset = self.base + i64::from(entry.relative);
+        let head = self.good_head(window, entry.position.into(), at_least)?;
         Ok(head.ok().filter(|head| head.last_offset == offset))
     }
 
-    /// The position and first offset of the first intact entry that one of `rows` points to.
+    /// The position and first offset of the first intact batch that one of `entries` points to.
     pub(super) fn first_intact(
         &self,
         window: &mut Window<'_>,
-        rows: impl Iterator<Item = OffsetRow>,
+        entries: impl Iterator<Item = OffsetRow>,
         at_least: i64,
     ) -> io::Result<Option<(u64, i64)>> {
-        for row in rows {
-            if self.is_met(window, row, at_least)? {
-                let position = u64::from(row.position);
+        for entry in entries {
+            if self.points_to_intact_batch(window, entry, at_least)? {
+                let position = u64::from(entry.position);
                 let head = window.head(self.layout, position)?;
                 return Ok(head.ok().map(|head| (position, head.first_offset)));
             }
@@ -234,42 +268,46 @@ impl Bounds {
         Ok(None)
     }
 
-    /// Whether the index has an entry with this position and offset.
-    fn is_indexed(&self, rows: &dyn OffsetRows, position: u64, head: &EntryHead) -> bool {
-        let number = rows_up_to(rows, position).checked_sub(1);
-        let row = number.and_then(|number| rows.row(number));
-        row.is_some() && row == OffsetRow::of(self.base, position, head)
+    /// Whether the index has an entry for the batch with this position and header.
+    fn is_indexed(&self, index: &dyn OffsetRows, position: u64, head: &EntryHead) -> bool {
+        let number = count_entries_up_to(index, position).checked_sub(1);
+        let entry = number.and_then(|number| index.row(number));
+        entry.is_some() && entry == OffsetRow::of(self.base, position, head)
     }
 }
 
 /// The index entries that point inside `positions`, found by binary search.
-pub(super) fn rows_within(
-    rows: &dyn OffsetRows,
+pub(super) fn index_entries_inside(
+    index: &dyn OffsetRows,
     positions: Range<u64>,
 ) -> impl Iterator<Item = OffsetRow> {
-    let numbers = rows_up_to(rows, positions.start)..rows_up_to(rows, positions.end);
-    let found = numbers.filter_map(move |number| rows.row(number));
-    found.filter(move |row| points_inside(*row, &positions))
+    let numbers =
+        count_entries_up_to(index, positions.start)..count_entries_up_to(index, positions.end);
+    let found = numbers.filter_map(move |number| index.row(number));
+    found.filter(move |entry| points_inside(*entry, &positions))
 }
 
 /// Whether an index entry points after the start of `positions`, and before their end.
-pub(super) fn points_inside(row: OffsetRow, positions: &Range<u64>) -> bool {
-    (positions.start + 1..positions.end).contains(&row.position.into())
+pub(super) fn points_inside(entry: OffsetRow, positions: &Range<u64>) -> bool {
+    (positions.start + 1..positions.end).contains(&entry.position.into())
 }
 
-/// How many entries of a sorted index point to `position` or before it. Preallocated entries of
-/// zeros may follow the real ones.
-fn rows_up_to(rows: &dyn OffsetRows, position: u64) -> usize {
-    partition_point(rows.row_count(), |number| {
-        let row = rows.row(number);
-        row.is_some_and(|row| {
-            u64::from(row.position) <= position && (row.position > 0 || number == 0)
+/// Counts the entries of a sorted index that point to `position` or before it. Preallocated zeros
+/// may follow the real entries, so position 0 counts only in the first entry.
+fn count_entries_up_to(index: &dyn OffsetRows, position: u64) -> usize {
+    partition_point(index.row_count(), |number| {
+        let entry = index.row(number);
+        entry.is_some_and(|entry| {
+            u64::from(entry.position) <= position && (entry.position > 0 || number == 0)
         })
     })
 }
 
-/// The prefix of a version 1 record that was `found` at `position`. Pages that a power cut left
-/// unwritten read as zeros, so those parts get what a record with `offset` would have there.
+/// Reconstructs the magic number and offset of a format 1 record that a power cut may have damaged.
+///
+/// `found` has the bytes at `position`, which may span two pages. An unwritten page reads as zeros.
+/// So each of the two parts that is all zeros, or missing, is replaced by the bytes that a record
+/// with `offset` would have there.
 fn fill_unwritten(found: &[u8], position: u64, offset: i64) -> [u8; V1_PREFIX_BYTES] {
     let mut prefix = [0; V1_PREFIX_BYTES];
     let (magic_field, offset_field) = prefix.split_at_mut(MAGIC.len());
@@ -287,8 +325,11 @@ fn fill_unwritten(found: &[u8], position: u64, offset: i64) -> [u8; V1_PREFIX_BY
     prefix
 }
 
-/// Detects the record format of a segment: that of its first entry if that is intact, or else of
-/// the first intact indexed one. Without either, it is what the first bytes look like.
+/// Returns a segment's bounds, with the record format that its contents show.
+///
+/// The first batch decides if it is intact, and otherwise the first intact batch that the offset
+/// index points to. Without either, the first bytes of the file decide. `None` if the segment is
+/// empty, or those bytes fit no format.
 ///
 /// # Errors
 /// An I/O error.
@@ -296,7 +337,7 @@ pub fn detect_bounds(
     window: &mut Window<'_>,
     base: i64,
     upper: i64,
-    rows: &dyn OffsetRows,
+    index: &dyn OffsetRows,
 ) -> io::Result<Option<Bounds>> {
     let bounds_at = |window: &Window<'_>, position| {
         if position >= window.limit() {
@@ -310,14 +351,14 @@ pub fn detect_bounds(
     };
     let at_start = bounds_at(window, 0)?;
     if let Some(bounds) = at_start
-        && bounds.good_entry_by(window, rows, 0, base)?.is_ok()
+        && bounds.good_entry_by(window, index, 0, base)?.is_ok()
     {
         return Ok(at_start);
     }
-    for row in (0..rows.row_count()).filter_map(|number| rows.row(number)) {
-        if row.position > 0
-            && let Some(bounds) = bounds_at(window, row.position.into())?
-            && bounds.is_met(window, row, base)?
+    for entry in (0..index.row_count()).filter_map(|number| index.row(number)) {
+        if entry.position > 0
+            && let Some(bounds) = bounds_at(window, entry.position.into())?
+            && bounds.points_to_intact_batch(window, entry, base)?
         {
             return Ok(Some(bounds));
         }

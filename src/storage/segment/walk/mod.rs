@@ -1,14 +1,18 @@
-//! The one scanner of segments. It visits each entry, a record or a batch, and skips damage.
+//! Scans a segment batch by batch, and skips damage.
 //!
-//! Recovery, reads, index rebuilds and `verify` all use [`Walk`], so they agree on what is damaged
-//! and where reading resumes (docs/internals/format.md, "Startup and recovery").
+//! Recovery, reads, index rebuilds and `verify` must agree on which bytes are damaged and where
+//! reading resumes, so they all use [`Walk`] (docs/internals/format.md, "Startup and recovery").
 //!
-//! - `bounds.rs` decides whether one entry is intact: its header, its neighbors and its checksum.
-//! - This file steps from entry to entry.
-//! - `resync.rs` finds the next intact entry after damage.
+//! - `bounds.rs` decides whether one batch is intact, by its header, neighbors and checksum.
+//! - This file steps from batch to batch.
+//! - `resync.rs` finds the next intact batch after damage.
 //!
-//! A walk neither decodes the records of a batch nor checks its leader epoch. `storage/verify.rs`
-//! adds those checks.
+//! A *batch* is a Kafka batch in record format 3 (`Layout::V3`), or a single record in formats 1
+//! and 2. Names such as [`Step::Entry`] and [`EntryHead`] call it an entry. A [`Window`] reads the
+//! `.log` file through a buffer, and its *limit* is the position at which the scan ends.
+//!
+//! A walk neither decodes the records of a Kafka batch nor checks its leader epoch.
+//! `storage/verify.rs` adds those checks.
 
 #![forbid(unsafe_code)]
 
@@ -30,7 +34,7 @@ pub use bounds::{Bounds, detect_bounds};
 /// One step of a [`Walk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// An intact entry.
+    /// An intact batch.
     Entry {
         /// Its position in the file.
         position: u64,
@@ -50,33 +54,36 @@ pub struct Stretch {
     pub position: u64,
     /// The first lost offset. None is lost if it equals `next_offset`.
     pub offset: i64,
-    /// The first offset of the next intact entry, or [`Bounds::upper`] if none was found.
+    /// The first offset of the next intact batch, or [`Bounds::upper`] if none was found.
     pub next_offset: i64,
-    /// The position of that entry, or the window's limit.
+    /// The position of that batch, or the window's limit.
     pub next_position: u64,
     /// What is wrong with the bytes at `position`.
     pub error: DecodeError,
 }
 
-/// A position in a segment. It holds no file, so a scan can pause and resume with another window.
+/// The progress of a scan through a segment. It holds no file, so a scan can pause and resume with
+/// another window.
 #[derive(Debug)]
 pub struct Walk {
     bounds: Bounds,
     /// Where the next step begins.
     position: u64,
-    /// The lowest offset that the next entry may have.
+    /// The lowest offset that the next batch may have.
     expected: i64,
-    /// Whether a higher offset than `expected` means a gap. A walk that begins in the middle of a
-    /// segment knows only a lower bound at first.
+    /// Whether `expected` is exactly the offset after the previous batch, so that a higher offset
+    /// means a gap. A walk that begins in the middle of a segment knows only a lower bound at
+    /// first.
     is_expected_exact: bool,
-    /// How many leading index entries point to passed bytes. Searching them again at each damage
-    /// would take quadratic time.
-    passed_rows: usize,
+    /// How many leading offset index entries point to bytes that the walk has passed. Searching
+    /// them again at each damaged range would take quadratic time.
+    passed_index_entries: usize,
+    /// See [`Walk::with_log_end`].
     log_end: Option<LogEnd>,
 }
 
 impl Walk {
-    /// A walk from the entry at `position`, whose offsets are at least `expected`.
+    /// A walk from the batch at `position`, whose offsets are at least `expected`.
     #[must_use]
     pub fn new(bounds: Bounds, position: u64, expected: i64) -> Self {
         Self {
@@ -84,32 +91,36 @@ impl Walk {
             position,
             expected,
             is_expected_exact: position == 0,
-            passed_rows: 0,
+            passed_index_entries: 0,
             log_end: None,
         }
     }
 
-    /// A walk from the last intact indexed entry that ends below `offset`, or else from the start.
+    /// A walk from the last intact indexed batch that ends below `offset`, or else from the start
+    /// of the segment.
     pub(in crate::storage) fn before(
         bounds: Bounds,
         window: &mut Window<'_>,
-        rows: &dyn OffsetRows,
+        index: &dyn OffsetRows,
         offset: i64,
     ) -> io::Result<Self> {
-        let below = |number| {
-            rows.row(number)
-                .filter(|row| bounds.base + i64::from(row.relative) < offset)
+        let entry_if_below = |number| {
+            index
+                .row(number)
+                .filter(|entry| bounds.base + i64::from(entry.relative) < offset)
         };
-        let count = partition_point(rows.row_count(), |number| below(number).is_some());
-        for row in (0..count).rev().filter_map(below) {
-            if bounds.is_met(window, row, bounds.base)? {
-                return Ok(Self::new(bounds, row.position.into(), bounds.base));
+        let count = partition_point(index.row_count(), |number| entry_if_below(number).is_some());
+        for entry in (0..count).rev().filter_map(entry_if_below) {
+            if bounds.points_to_intact_batch(window, entry, bounds.base)? {
+                return Ok(Self::new(bounds, entry.position.into(), bounds.base));
             }
         }
         Ok(Self::new(bounds, 0, bounds.base))
     }
 
-    /// Also checks the base offset of a log's final batch, which has no successor to confirm it.
+    /// Makes the walk also check the base offset of the log's final batch. A checksum does not
+    /// cover the base offset, and the final batch has no successor that could contradict a wrong
+    /// one. So it is compared with what [`LogEnd`] knows, such as the recovery point.
     pub(crate) fn with_log_end(mut self, log_end: Option<LogEnd>) -> Self {
         self.log_end = log_end;
         self
@@ -124,27 +135,27 @@ impl Walk {
         self.position
     }
 
-    /// The lowest offset that the next entry may have.
+    /// The lowest offset that the next batch may have.
     #[must_use]
     pub fn expected(&self) -> i64 {
         self.expected
     }
 
-    /// Advances over one entry or one damaged range. `rows` is the segment's offset index, which
-    /// may be damaged too.
+    /// Advances over one intact batch or one damaged range. `index` is the segment's offset index,
+    /// which helps to find the next batch after damage. It may be damaged too.
     ///
     /// # Errors
     /// An I/O error.
-    pub fn step(&mut self, window: &mut Window<'_>, rows: &dyn OffsetRows) -> io::Result<Step> {
+    pub fn step(&mut self, window: &mut Window<'_>, index: &dyn OffsetRows) -> io::Result<Step> {
         let (position, offset) = (self.position, self.expected);
         if position >= window.limit() {
             return Ok(Step::End);
         }
-        let error = match self.next_intact(window, rows)? {
+        let error = match self.next_intact(window, index)? {
             Ok(head) => return Ok(Step::Entry { position, head }),
             Err(error) => error,
         };
-        (self.position, self.expected) = self.resync(window, rows)?;
+        (self.position, self.expected) = self.resync(window, index)?;
         Ok(Step::Damage(Stretch {
             position,
             offset,
@@ -154,19 +165,19 @@ impl Walk {
         }))
     }
 
-    /// Advances over the next entry if it is intact. Otherwise the walk stays where it is.
+    /// Advances over the next batch if it is intact. Otherwise the walk stays where it is.
     pub(in crate::storage) fn next_intact(
         &mut self,
         window: &mut Window<'_>,
-        rows: &dyn OffsetRows,
+        index: &dyn OffsetRows,
     ) -> io::Result<Result<EntryHead, DecodeError>> {
-        let entry = (self.bounds).good_entry_by(window, rows, self.position, self.expected)?;
-        let head = match entry {
+        let checked = (self.bounds).good_entry_by(window, index, self.position, self.expected)?;
+        let head = match checked {
             Ok((head, _)) => head,
             Err(error) => return Ok(Err(error)),
         };
         let end = self.position + u64::from(head.length);
-        // The log end says something only about the final batch, which no header follows.
+        // Only the final batch is judged by the log end. A batch is final if no header follows it.
         if self.contradicts_log_end(&head) && window.head(Layout::V3, end)?.is_err() {
             return Ok(Err(DecodeError::Corrupt(Reason::Offset(head.first_offset))));
         }
@@ -176,6 +187,7 @@ impl Walk {
         Ok(Ok(head))
     }
 
+    /// Whether a Kafka batch follows a gap in the offsets that `log_end` says should not be there.
     fn contradicts_log_end(&self, head: &EntryHead) -> bool {
         head.first_offset > self.expected
             && self.bounds.layout == Layout::V3
@@ -185,14 +197,14 @@ impl Walk {
                 .is_some_and(|end| end.contradicts(head, self.expected))
     }
 
-    /// The next intact entry and its position. Skips any damage.
+    /// Advances over the next intact batch, skipping any damage. Returns its position and header.
     pub(in crate::storage) fn next_entry(
         &mut self,
         window: &mut Window<'_>,
-        rows: &dyn OffsetRows,
+        index: &dyn OffsetRows,
     ) -> io::Result<Option<(u64, EntryHead)>> {
         loop {
-            match self.step(window, rows)? {
+            match self.step(window, index)? {
                 Step::Entry { position, head } => return Ok(Some((position, head))),
                 Step::Damage(_) => {}
                 Step::End => return Ok(None),
@@ -200,8 +212,8 @@ impl Walk {
         }
     }
 
-    /// The next entry and its position. Checks only its header. `None` at the limit, and at an
-    /// invalid header.
+    /// Advances over the next batch, checking only its header. Returns its position and header, or
+    /// `None` at the window's limit and at an invalid header.
     pub(in crate::storage) fn next_head(
         &mut self,
         window: &mut Window<'_>,
@@ -215,9 +227,12 @@ impl Walk {
         Ok(Some((position, head)))
     }
 
-    /// A fast path for reads: advances over loaded batches while they are intact, consecutive and
-    /// wanted, and parses each header once. `is_wanted` gets a batch's position. Other cases are
-    /// left to [`Walk::next_intact`].
+    /// A fast path for reads, which parses each header only once. It advances over the Kafka
+    /// batches that the window has in memory, as long as they are intact, have consecutive offsets,
+    /// and `is_wanted` accepts their position and header.
+    ///
+    /// It stops at any batch that needs more checks, such as a large one or one after a gap. The
+    /// caller continues there with [`Walk::next_intact`].
     #[inline]
     pub(in crate::storage) fn pass_consecutive(
         &mut self,
@@ -250,9 +265,9 @@ pub fn detect_layout(
     window: &mut Window<'_>,
     base: i64,
     upper: i64,
-    rows: &dyn OffsetRows,
+    index: &dyn OffsetRows,
 ) -> io::Result<Option<Layout>> {
-    Ok(detect_bounds(window, base, upper, rows)?.map(|bounds| bounds.layout))
+    Ok(detect_bounds(window, base, upper, index)?.map(|bounds| bounds.layout))
 }
 
 #[cfg(test)]

@@ -1,60 +1,67 @@
-//! Finds the next intact entry after damage.
+//! Finds the next intact batch after damage, so that a walk can resume there.
 //!
-//! It follows the length fields of the damaged entries, or else the offset index. It never searches
-//! for a magic number, because a record's value may contain one. Here, an *entry* is a batch or a
-//! single record, and a *row* is an index entry.
+//! The walk first follows the length fields of the damaged batches. If those lead to no intact
+//! batch, it tries the entries of the offset index. It never searches the bytes for a magic number,
+//! because a record's value may contain something that looks like a batch.
+//!
+//! A *batch* is a Kafka batch in record format 3 (`Layout::V3`), or a single record in formats 1
+//! and 2. `Bounds::good_entry` checks whether one is intact.
 
 use std::io;
 
 use super::Walk;
-use super::bounds::{points_inside, rows_within};
+use super::bounds::{index_entries_inside, points_inside};
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::format::{EntryHead, Layout};
 use crate::storage::segment::offset_index::{OffsetRow, OffsetRows};
 use crate::storage::segment::window::Window;
 
 impl Walk {
-    /// The position and offset at which a walk that stands at damage resumes: those of an intact
-    /// entry, or else the end of the segment.
+    /// Finds where to resume after the damaged batch at `self.position`. Returns the position and
+    /// first offset of an intact batch, or else the end of the segment and `bounds.upper`.
     pub(super) fn resync(
         &mut self,
         window: &mut Window<'_>,
-        rows: &dyn OffsetRows,
+        index: &dyn OffsetRows,
     ) -> io::Result<(u64, i64)> {
         let bounds = self.bounds;
         if let Some((position, offset)) = self.follow_lengths(window)? {
-            // A damaged length may lead to a distant entry, past intact ones.
-            let skipped = rows_within(rows, self.position..position);
+            // A damaged length may have jumped over intact batches. Resume at the first of those
+            // that the index knows.
+            let skipped = index_entries_inside(index, self.position..position);
             let earlier = bounds.first_intact(window, skipped, self.expected)?;
             return Ok(earlier.unwrap_or((position, offset)));
         }
+        // Try each index entry that points after the damage.
         let rest = self.position..window.limit();
-        let is_passed = |row: OffsetRow| u64::from(row.position) <= rest.start;
-        while self.passed_rows < rows.row_count()
-            && rows.row(self.passed_rows).is_some_and(is_passed)
+        let is_passed = |entry: OffsetRow| u64::from(entry.position) <= rest.start;
+        while self.passed_index_entries < index.row_count()
+            && index.row(self.passed_index_entries).is_some_and(is_passed)
         {
-            self.passed_rows += 1;
+            self.passed_index_entries += 1;
         }
-        let later = (self.passed_rows..rows.row_count())
-            .filter_map(|number| rows.row(number))
-            .filter(|row| points_inside(*row, &rest));
+        let later = (self.passed_index_entries..index.row_count())
+            .filter_map(|number| index.row(number))
+            .filter(|entry| points_inside(*entry, &rest));
         let indexed = bounds.first_intact(window, later, self.expected)?;
         Ok(indexed.unwrap_or((rest.end, bounds.upper)))
     }
 
-    /// Skips damaged entries by their length fields, up to an intact entry or exactly to the limit.
+    /// Skips damaged batches by their length fields, until it reaches an intact batch or exactly
+    /// the end of the segment. Returns the position and offset there, or `None` if it reaches
+    /// neither.
     fn follow_lengths(&self, window: &mut Window<'_>) -> io::Result<Option<(u64, i64)>> {
         let mut position = self.position;
         while let Ok(head) = window.head(self.bounds.layout, position)? {
-            let damaged = position;
+            let rejected_position = position;
             position += u64::from(head.length);
             if position >= window.limit() {
                 return Ok((position == window.limit()).then_some((position, self.bounds.upper)));
             }
-            // `expected` stays: the skipped bytes may be a duplicate or a stray write, which used
-            // no offsets.
+            // `expected` is not raised for the skipped bytes. They may be a duplicate or a stray
+            // write, which used no offsets.
             if let Ok((head, _)) = self.bounds.good_entry(window, position, self.expected)?
-                && !self.may_have_lowered_offset(window, damaged, &head)?
+                && !self.has_lowered_base_offset(window, rejected_position, &head)?
             {
                 return Ok(Some((position, head.first_offset)));
             }
@@ -62,16 +69,22 @@ impl Walk {
         Ok(None)
     }
 
-    /// Whether `candidate` is the damaged batch, and not the one at `rejected_position` before it.
+    /// Whether damage seems to have lowered the base offset of `candidate`, so that the walk must
+    /// not resume there. `candidate` looks intact, and directly follows the batch that the walk has
+    /// rejected at `rejected_position`.
     ///
-    /// A checksum does not cover the base offset. If three batches with the offsets 10-19, 20-29 and
-    /// 30-39 read as 10-19, 12-21 and 30-39, the walk rejects the first for overlapping the second.
-    /// But the second is wrong, so the walk must not resume there. That is assumed if:
+    /// The checksum of a Kafka batch does not cover its base offset. In this example the walk
+    /// expects offset 5, and compaction has removed the offsets 5-9:
     ///
-    /// 1. The offsets of the two overlap.
-    /// 2. The candidate's offsets would fit between the rejected batch and whatever follows.
-    /// 3. The rejected batch is intact by itself, or its header fits the preceding batch.
-    fn may_have_lowered_offset(
+    /// | | Rejected batch | Candidate | Next batch |
+    /// |---|---|---|---|
+    /// | written as | 10-19 | 20-29 | 30-39 |
+    /// | read as | 10-19 | 12-21 | 30-39 |
+    ///
+    /// The walk rejects the first batch, because it follows a gap and overlaps its successor. But
+    /// the candidate is the damaged one, and resuming there would serve its records under wrong
+    /// offsets. The candidate is blamed if all three rules below hold.
+    fn has_lowered_base_offset(
         &self,
         window: &mut Window<'_>,
         rejected_position: u64,
@@ -81,26 +94,40 @@ impl Walk {
         if bounds.layout != Layout::V3 {
             return Ok(false);
         }
-        let rejected = BatchHead::parse(window.slice(rejected_position, HEAD_BYTES as u64)?).ok();
-        let Some(rejected) = rejected.filter(|it| candidate.first_offset <= it.last_offset())
-        else {
+        let header = window.slice(rejected_position, HEAD_BYTES as u64)?;
+        let Ok(rejected) = BatchHead::parse(header) else {
             return Ok(false);
         };
+
+        // Rule 1: the candidate begins at or below the last offset of the rejected batch.
+        if candidate.first_offset > rejected.last_offset() {
+            return Ok(false);
+        }
+
+        // Rule 2: the candidate would fit between the rejected batch and the next batch or segment.
+        // In the example, it needs 10 offsets, and 20-29 are free.
         let end = rejected_position + u64::from(rejected.length) + u64::from(candidate.length);
         let next_offset = match window.head(bounds.layout, end)? {
             Ok(next) => next.first_offset,
             Err(_) if end == window.limit() && bounds.upper < i64::MAX => bounds.upper,
             Err(_) => return Ok(false),
         };
-        let room = next_offset.saturating_sub(rejected.last_offset());
-        if room <= candidate.last_offset - candidate.first_offset + 1 {
+        let free_offsets = next_offset
+            .saturating_sub(rejected.last_offset())
+            .saturating_sub(1);
+        let needed_offsets = candidate.last_offset - candidate.first_offset + 1;
+        if free_offsets < needed_offsets {
             return Ok(false);
         }
-        let is_consistent = rejected.base_offset == self.expected
-            && rejected.count.checked_sub(1) == Some(rejected.last_offset_delta);
-        Ok(is_consistent
-            || bounds
-                .good_entry(window, rejected_position, rejected.base_offset)?
-                .is_ok())
+
+        // Rule 3: the offsets of the rejected batch are credible. Either it begins at the expected
+        // offset and has one record for each of its offsets, or it is intact by itself.
+        let begins_as_expected = rejected.base_offset == self.expected;
+        let count_fits_offsets = rejected.count.checked_sub(1) == Some(rejected.last_offset_delta);
+        if begins_as_expected && count_fits_offsets {
+            return Ok(true);
+        }
+        let by_itself = bounds.good_entry(window, rejected_position, rejected.base_offset)?;
+        Ok(by_itself.is_ok())
     }
 }
