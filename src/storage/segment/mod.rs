@@ -1,8 +1,16 @@
 //! One segment: a `.log` file of batches, and the two sparse indexes over it.
 //!
-//! Record format 3 is Kafka's record batch (magic 2). Formats 1 and 2 are this broker's own, and
-//! store single records. A *batch* is the stored unit in any of them. Released names also call a batch an *entry*, its header a *head*, its record format a *layout*, and an
-//! index entry a *row*.
+//! A segment has one of three record formats. Format 3 is Kafka's record batch (magic 2). Formats 1
+//! and 2 are this broker's own, and store each record by itself. Comments use Kafka's terms, but
+//! the names of released types cannot change:
+//!
+//! | In comments | In names | Meaning |
+//! |---|---|---|
+//! | batch | `Entry` | the stored unit: a Kafka batch, or one record in formats 1 and 2 |
+//! | header | `Head` | the length, offsets and largest timestamp of a batch |
+//! | record format | `Layout` | 1, 2 or 3, as the setting `record.version` chooses |
+//! | index entry | `Row` | an entry of the offset index or of the time index |
+//! | damaged range | `Stretch` | bytes that hold no intact batch, and the offsets lost with them |
 //!
 //! Read the files in this order:
 //!
@@ -40,14 +48,18 @@ use std::path::Path;
 
 pub(super) use reader::Segment;
 
-/// The name and extent of a sealed segment, for [`SealedFiles::open`](sealed::SealedFiles::open).
+/// What is needed to open, check or reindex the files of a segment. Recovery also describes the
+/// last segment with it, before that becomes the active one.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct SealedName<'a> {
+    /// The partition's directory.
     pub(in crate::storage) dir: &'a Path,
+    /// The segment's base offset, which names its files.
     pub(in crate::storage) base: i64,
+    /// The next segment's base offset, or `i64::MAX` if no segment follows.
     pub(in crate::storage) upper: i64,
-    /// Bytes of its .log.
+    /// The size of the `.log` file in bytes.
     pub(in crate::storage) size: u64,
-    /// The interval of a rebuilt index.
+    /// The `index.interval.bytes` to use if the indexes must be rebuilt.
     pub(in crate::storage) interval: u32,
 }

@@ -1,8 +1,12 @@
-//! From an offset to its position in one segment: Kafka's `LogSegment.translateOffset`.
+//! Finds the batch that holds an offset in one segment: Kafka's `LogSegment.translateOffset`.
 //!
-//! A binary search in the index gives a position shortly before the offset, and a scan of headers
-//! finds the batch. If the scan meets anything suspect, it is repeated as a [`Walk`], which checks
-//! every batch and passes damage. A wrong index therefore makes a lookup slow, but never wrong.
+//! 1. [`Segment::search_index`] does a binary search in the sparse offset index. It returns the
+//!    position of an indexed batch shortly before the offset.
+//! 2. [`Segment::scan`] goes on from there, and skips batches by their headers alone.
+//!
+//! Both the index and the log may be damaged. An index entry is used only if the header that it
+//! points to confirms it. If the scan meets anything suspect, it is repeated with a [`Walk`], which
+//! checks every batch and skips damage. So a wrong index makes a lookup slow, but never wrong.
 
 #![forbid(unsafe_code)]
 
@@ -15,8 +19,8 @@ use crate::api::{CrcMode, IndexStep};
 use crate::format::{EntryHead, Layout};
 use crate::fs::Fs;
 
-/// A shorter scan never counts against the index: its interval may have been larger when the
-/// segment was written.
+/// A scan of this many bytes and of a whole index interval shows that index entries are missing. A
+/// shorter scan does not: `index.interval.bytes` may have been larger when the segment was written.
 const LONG_SCAN_BYTES: u32 = 1024 * 1024;
 
 /// What the caller will do with the batch, which decides how the lookup checks it.
@@ -24,7 +28,8 @@ const LONG_SCAN_BYTES: u32 = 1024 * 1024;
 pub(in crate::storage) enum Purpose {
     /// Decode its records.
     Decode(CrcMode),
-    /// Send its bytes. The checksums of batches from offset `trusted_from` on are not compared.
+    /// Send its bytes. Batches from the offset `trusted_from` on are recent enough to be sent
+    /// without verifying their checksums.
     Send { trusted_from: i64 },
 }
 
@@ -42,9 +47,10 @@ pub(in crate::storage) struct ScanStart {
     pub(in crate::storage) trace: Trace,
 }
 
+/// The result of a lookup in one segment.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct Lookup {
-    /// The segment that was searched.
+    /// The base offset of the segment that was searched.
     pub(in crate::storage) base: i64,
     pub(in crate::storage) outcome: Outcome,
     pub(in crate::storage) trace: Trace,
@@ -54,25 +60,29 @@ pub(in crate::storage) struct Lookup {
 pub(in crate::storage) enum Outcome {
     /// The first batch whose last offset is at least the wanted one.
     Found(Found),
-    /// The offset lies in damage that begins at `position`. Reading continues at offset `next`.
+    /// The wanted offset lies in a damaged range.
     Damaged {
+        /// Where the damage begins.
         position: u64,
+        /// The first lost offset at or above the wanted one.
         offset: i64,
+        /// The offset at which reading can continue.
         next: i64,
     },
-    /// The segment has no such batch.
+    /// All batches of the segment end below the wanted offset.
     PastEnd,
 }
 
 /// A batch that a lookup has found.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct Found {
-    /// Its segment.
+    /// The base offset of its segment.
     pub(in crate::storage) base: i64,
     pub(in crate::storage) layout: Layout,
     pub(in crate::storage) position: u64,
     pub(in crate::storage) head: EntryHead,
-    /// False if the checksum is wrong, and the reader has asked for such records too.
+    /// Whether the checksum matches. It is false only for a reader that uses `CrcMode::Skip` to get
+    /// damaged records too.
     pub(in crate::storage) crc_ok: bool,
 }
 
@@ -102,7 +112,8 @@ impl<F: Fs> Segment<'_, F> {
         self.last_valid_entry(count, relative, probes)
     }
 
-    /// Scans forward to the batch that holds `offset`, which takes less than one index interval.
+    /// Scans from `start` to the batch that holds `offset`. With a correct index, that is less than
+    /// one index interval away.
     pub(in crate::storage) fn scan(
         &mut self,
         mut start: ScanStart,
@@ -120,13 +131,17 @@ impl<F: Fs> Segment<'_, F> {
         })
     }
 
-    /// An offset as the index stores it.
+    /// Converts an offset to the form that the index stores: relative to the base offset.
     pub(in crate::storage) fn relative(&self, offset: i64) -> u32 {
         u32::try_from(offset.saturating_sub(self.bounds.base)).unwrap_or(u32::MAX)
     }
 
-    /// The last of the first `count` index entries that points to a batch with its offset, or else
-    /// the start of the segment. An entry above `relative` can only be damaged.
+    /// Goes backward through the first `count` index entries, and starts the scan at the first
+    /// valid one that it meets, or else at the start of the segment.
+    ///
+    /// An entry is valid if it points to a header with the entry's offset, and that offset is not
+    /// above the wanted one, `relative`. A binary search returns a higher entry only from a damaged
+    /// index. `probes` is the number of entries that the search has read, for the trace.
     fn last_valid_entry(
         &mut self,
         count: usize,
@@ -162,7 +177,8 @@ impl<F: Fs> Segment<'_, F> {
         Ok(start)
     }
 
-    /// The usual scan, which skips batches by their headers. `None` if something is suspect.
+    /// The fast scan, which skips batches by their headers and checks only the batch that it finds.
+    /// Returns `None` if something is suspect, so that [`Self::scan_checked`] must decide.
     pub(in crate::storage) fn scan_headers(
         &mut self,
         start: &mut ScanStart,
@@ -179,6 +195,7 @@ impl<F: Fs> Segment<'_, F> {
                 return Ok(None);
             };
             if head.last_offset >= offset {
+                // The wanted offset falls between the skipped batch and this one.
                 if head.first_offset > offset && skipped > 0 {
                     break;
                 }
@@ -187,17 +204,24 @@ impl<F: Fs> Segment<'_, F> {
                 let is_usable = self.is_usable(position, &head, expected, purpose)?;
                 return Ok(is_usable.then(|| Outcome::Found(self.found(position, head))));
             }
-            // The batch that is found does not count: it may have an index entry above `offset`.
+            // Only skipped batches count toward a long scan. The batch that is found may well have
+            // an index entry, which the search did not choose because its last offset is above
+            // `offset`.
             start.trace.is_index_wrong |= position - start.position >= long_scan;
             position += u64::from(head.length);
             expected = head.last_offset + 1;
             skipped += 1;
         }
-        // The headers lead past the offset. Either it is gone, or one of them has a wrong length.
-        Ok((skipped == 0).then_some(Outcome::PastEnd))
+        // The skipped headers led past the offset. Either no batch has that offset, or one of those
+        // headers has a wrong length. Only the slow scan can tell which.
+        if skipped > 0 {
+            return Ok(None);
+        }
+        Ok(Some(Outcome::PastEnd))
     }
 
-    /// Whether a batch is intact, or so recent that it is sent without a check.
+    /// Whether the batch that was found is intact, or may be sent without a check. `expected` is
+    /// the offset at which it begins unless there is a gap before it.
     #[inline]
     fn is_usable(
         &mut self,
@@ -209,14 +233,15 @@ impl<F: Fs> Segment<'_, F> {
         let is_trusted = self.bounds.layout == Layout::V3
             && head.first_offset == expected
             && matches!(purpose, Purpose::Send { trusted_from } if expected >= trusted_from);
+        if is_trusted {
+            return Ok(true);
+        }
         let (bounds, window) = (self.bounds, &mut self.window);
-        Ok(is_trusted
-            || bounds
-                .good_entry_by(window, self.index, position, expected)?
-                .is_ok())
+        let checked = bounds.good_entry_by(window, self.index, position, expected)?;
+        Ok(checked.is_ok())
     }
 
-    /// The slow scan, which checks every batch and passes damage.
+    /// The slow scan, which checks every batch and skips damage below the wanted offset.
     fn scan_checked(
         &mut self,
         start: &mut ScanStart,
@@ -252,8 +277,11 @@ impl<F: Fs> Segment<'_, F> {
         }
     }
 
-    /// The first batch at or above `offset` among damaged bytes that is well-formed apart from its
-    /// checksum. `expected` is the lowest offset that these bytes may hold.
+    /// Searches a damaged range for a reader that accepts wrong checksums (`CrcMode::Skip`).
+    /// Returns the first batch that reaches `offset` and is well-formed apart from its checksum.
+    ///
+    /// `bytes` are the positions of the range, and `expected` is the lowest offset that it may
+    /// hold.
     pub(in crate::storage) fn find_in_damage(
         &mut self,
         bytes: Range<u64>,
@@ -261,10 +289,14 @@ impl<F: Fs> Segment<'_, F> {
         offset: i64,
     ) -> io::Result<Option<Found>> {
         let mut walk = Walk::new(self.bounds, bytes.start, expected);
-        while walk.position() < bytes.end
-            && let Some((position, head)) = walk.next_head(&mut self.window)?
-            && walk.position() <= bytes.end
-        {
+        while walk.position() < bytes.end {
+            let Some((position, head)) = walk.next_head(&mut self.window)? else {
+                break;
+            };
+            let ends_outside = walk.position() > bytes.end;
+            if ends_outside {
+                break;
+            }
             let batch = self.window.entry(position, &head)?;
             let Ok((head, content)) = self.bounds.layout.content_lenient(batch) else {
                 break;
@@ -290,9 +322,12 @@ impl<F: Fs> Segment<'_, F> {
         }
     }
 
-    /// The offset after the last intact batch. The segment may have lost later ones.
+    /// The offset after the segment's last intact batch, or its base offset if it has none. Later
+    /// batches may have been damaged or lost.
     pub(in crate::storage) fn intact_end_offset(&mut self) -> io::Result<i64> {
-        let start = self.last_valid_entry(self.index.len(), u32::MAX, 0)?;
+        // Start at the last valid entry of the whole index. No binary search is needed for that.
+        let (any_offset, probes) = (u32::MAX, 0);
+        let start = self.last_valid_entry(self.index.len(), any_offset, probes)?;
         let mut walk = Walk::new(self.bounds, start.position, start.offset);
         let mut end = self.bounds.base;
         while let Some((_, head)) = self.next_batch(&mut walk)? {

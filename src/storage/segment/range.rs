@@ -1,4 +1,7 @@
-//! Ranges of whole batches that are sent as they are stored.
+//! Finds the bytes of a segment that a fetch sends to the client exactly as they are stored.
+//!
+//! A lookup has found the first batch. The range must end at a batch boundary within the fetch's
+//! size limit. The offset index leads close to that limit, so only the last few headers are read.
 
 use std::io;
 use std::ops::Range;
@@ -8,58 +11,78 @@ use super::offset_lookup::Found;
 use crate::fs::{Fs, ReadAt};
 use crate::work;
 
-/// What a lookup reads at once: an index interval and more.
+/// How many bytes a lookup reads at once. It is more than the default index interval, so that one
+/// read usually covers the whole scan.
 pub(in crate::storage) const LOOKUP_CHUNK_BYTES: usize = 8 * 1024;
 
-/// One read checks at most so many bytes after its first batch. With their checksums, they use up
-/// the work budget of a response.
+/// The most bytes whose checksums one read verifies after its first batch. Reading so many bytes
+/// and computing their checksums uses up the work that the event loop allows for one response.
 pub(in crate::storage) const CHECK_BYTES_MAX: u64 = work::PHASE as u64 / 2;
 
-/// A shorter range starts no read-ahead.
+/// A fetch of fewer bytes than this starts no read-ahead.
 const READ_AHEAD_BYTES_MIN: u64 = 32 * 1024;
 
 impl<F: Fs> Segment<'_, F> {
-    /// Where a range from `first` on ends, if it has at most `max_bytes` but at least that batch.
-    /// Returns the position, and the offset of the batch there; `None` at the end of the segment.
+    /// Finds the end of a range of whole batches that begins with `first` and has at most
+    /// `max_bytes`. The range includes `first` even if that is larger, and ends before an invalid
+    /// header.
     ///
-    /// `ends_with_batch` says that the segment certainly ends with a whole batch. Otherwise its last
-    /// headers are read: a power cut may have undone a truncation, and brought back batches whose
-    /// offsets now belong to the next segment.
+    /// Returns the end position, and the offset at which the next fetch continues. That offset is
+    /// `None` if the range reaches the end of the segment.
+    ///
+    /// `ends_with_batch` says that the segment certainly ends with a whole, valid batch. Otherwise
+    /// its last headers are checked: a power cut may have undone a truncation, and brought back
+    /// batches whose offsets now belong to the next segment.
     pub(in crate::storage) fn range_end(
         &mut self,
         first: &Found,
         max_bytes: u64,
         ends_with_batch: bool,
     ) -> io::Result<(u64, Option<i64>)> {
-        let (size, end_max) = (self.size(), first.position.saturating_add(max_bytes));
-        let takes_rest = size <= end_max;
-        if takes_rest && ends_with_batch {
+        let size = self.size();
+        let end_max = first.position.saturating_add(max_bytes);
+        let rest_fits = size <= end_max;
+        if rest_fits && ends_with_batch {
             return Ok((size, None));
         }
-        let (mut position, mut next) = (first.end(), first.head.last_offset + 1);
-        // Skip to the last indexed batch that begins within the range.
-        let count = self
+        let (mut position, mut next_offset) = (first.end(), first.head.last_offset + 1);
+
+        // Skip to the last indexed batch that begins within the limit, if its header confirms the
+        // index entry.
+        let entries_within = self
             .index
             .search_position(end_max.min(size.saturating_sub(1)));
-        if let Some(entry) = count.checked_sub(1).and_then(|last| self.index.get(last))
+        let last_within = entries_within
+            .checked_sub(1)
+            .and_then(|last| self.index.get(last));
+        if let Some(entry) = last_within
             && u64::from(entry.position) >= position
-            && let Some(head) = self.bounds.indexed_head(&mut self.window, entry, next)?
+            && let Some(head) = self
+                .bounds
+                .indexed_head(&mut self.window, entry, next_offset)?
         {
-            if !takes_rest {
+            if !rest_fits {
+                // The range ends before this batch, though a few more might fit. That saves reading
+                // their headers.
                 return Ok((entry.position.into(), Some(head.first_offset)));
             }
             position = u64::from(entry.position) + u64::from(head.length);
-            next = head.last_offset + 1;
+            next_offset = head.last_offset + 1;
         }
+
+        // Add one batch after the other, as long as its header is valid and it fits.
         while position < size {
-            let Ok(head) = self.bounds.good_head(&mut self.window, position, next)? else {
-                return Ok((position, Some(next)));
+            let Ok(head) = self
+                .bounds
+                .good_head(&mut self.window, position, next_offset)?
+            else {
+                return Ok((position, Some(next_offset)));
             };
             if position + u64::from(head.length) > end_max {
                 return Ok((position, Some(head.first_offset)));
             }
             position += u64::from(head.length);
-            next = head.last_offset + 1;
+            next_offset = head.last_offset + 1;
         }
         Ok((size, None))
     }

@@ -1,4 +1,9 @@
 //! A segment as readers see it, whether it is sealed or active: Kafka's `LogSegment`.
+//!
+//! [`Segment`] borrows the open files for one read, so that lookups need not know which kind of
+//! segment they search. This file has the basic steps: reading a header, scanning with a [`Walk`],
+//! which checks each batch and skips damage, and decoding records with a [`Decoder`].
+//! `offset_lookup.rs`, `time_lookup.rs` and `range.rs` build the lookups from those steps.
 
 use std::cell::RefCell;
 use std::io;
@@ -13,18 +18,18 @@ use crate::format::{Content, DecodeError, EntryHead, Layout, StoredRecords};
 use crate::fs::Fs;
 use crate::record::StoredRecord;
 
-/// A larger buffer of decompressed records is freed once its reader has passed them.
+/// The buffer for decompressed records is reused up to this many bytes. A larger one is freed as
+/// soon as its reader has finished with the batch.
 pub(in crate::storage) const UNPACKED_KEPT_MAX: usize = 4 << 20;
 
-/// The open files of a segment, up to the end of what readers may see.
-///
-/// `Log::with_segment` lends it for one read. The other files of this folder add its lookups.
+/// The open files of a segment, up to the end of what readers may see. `Log::with_segment` lends it
+/// for one read.
 pub(in crate::storage) struct Segment<'a, F: Fs> {
-    /// Its offsets and its record format.
+    /// The range of offsets that the segment may hold, and its record format.
     pub(in crate::storage) bounds: Bounds,
     /// The `.log` file.
     pub(in crate::storage) file: &'a Rc<F::File>,
-    /// Reads that file through a buffer.
+    /// Reads the `.log` file through a buffer.
     pub(in crate::storage) window: Window<'a>,
     pub(in crate::storage) index: &'a OffsetIndex<F>,
     pub(in crate::storage) time_index: &'a TimeIndex<F>,
@@ -39,17 +44,18 @@ impl<F: Fs> Segment<'_, F> {
         self.window.limit()
     }
 
-    /// The offset that an index entry stands for.
+    /// Converts the relative offset of an index entry to an offset of the log.
     pub(in crate::storage) fn absolute(&self, relative_offset: u32) -> i64 {
         self.bounds.base.saturating_add(relative_offset.into())
     }
 
-    /// The header at a position, without any check of its batch.
+    /// The header at a position, or `None` if it cannot be parsed. The batch is not checked.
     pub(in crate::storage) fn header(&mut self, position: u64) -> io::Result<Option<EntryHead>> {
         Ok(self.window.head(self.bounds.layout, position)?.ok())
     }
 
-    /// The same with all of Kafka's fields; `None` in the older record formats.
+    /// Like [`Self::header`], but with all fields of a Kafka batch header. `None` in record formats
+    /// 1 and 2, which store single records.
     pub(in crate::storage) fn batch_header(
         &mut self,
         position: u64,
@@ -60,7 +66,8 @@ impl<F: Fs> Segment<'_, F> {
         Ok(BatchHead::parse(self.window.slice(position, HEAD_BYTES as u64)?).ok())
     }
 
-    /// A walk from the last intact indexed batch that ends below `offset`, or else from the start.
+    /// Starts a walk shortly before `offset`: at the last intact indexed batch that ends below it,
+    /// or else at the start of the segment.
     pub(in crate::storage) fn walk_before(&mut self, offset: i64) -> io::Result<Walk> {
         Walk::before(self.bounds, &mut self.window, self.index, offset)
     }
@@ -70,7 +77,8 @@ impl<F: Fs> Segment<'_, F> {
         walk.step(&mut self.window, self.index)
     }
 
-    /// The position and header of a walk's next intact batch, past any damage.
+    /// Advances a walk to its next intact batch, skipping any damage. Returns the batch's position
+    /// and header, or `None` at the end of the segment.
     pub(in crate::storage) fn next_batch(
         &mut self,
         walk: &mut Walk,
@@ -84,17 +92,20 @@ impl<F: Fs> Segment<'_, F> {
 pub(in crate::storage) struct RecordPlace {
     pub(in crate::storage) offset: i64,
     pub(in crate::storage) timestamp: i64,
-    /// Its number from 1, and the number of records; `None` in the older record formats.
+    /// The record's number in its batch, counted from 1, and the batch's number of records. `None`
+    /// in record formats 1 and 2, which store single records.
     pub(in crate::storage) in_batch: Option<(u32, u32)>,
 }
 
-/// Decodes batches. It keeps the last one decompressed, for a reader that stops in its middle.
+/// Decodes the records of batches. It caches the last decompressed batch, so that a reader that
+/// stops in the middle of a batch can continue without decompressing it again.
 #[derive(Clone, Copy)]
 pub(in crate::storage) struct Decoder<'a>(pub(in crate::storage) &'a RefCell<Unpacked>);
 
 impl Decoder<'_> {
-    /// Passes the records of a batch to `read`, which returns whether it has finished with them.
-    /// Until then, even a large batch keeps its memory.
+    /// Decodes a batch and passes its records to `read`. That function returns true if it has
+    /// finished with the batch, and false if it will come back for more records. Its answer is
+    /// returned.
     #[inline]
     pub(in crate::storage) fn with_records(
         self,
@@ -103,7 +114,9 @@ impl Decoder<'_> {
     ) -> Result<bool, DecodeError> {
         let mut unpacked = self.0.borrow_mut();
         let is_finished = content.records_again(&mut unpacked).map(read);
-        if !matches!(is_finished, Ok(false)) {
+        // While the reader will come back, the batch stays cached however large it is.
+        let will_come_back = matches!(is_finished, Ok(false));
+        if !will_come_back {
             unpacked.forget(UNPACKED_KEPT_MAX);
         }
         is_finished
@@ -128,6 +141,7 @@ impl Decoder<'_> {
                 timestamp: stored.record.timestamp,
                 in_batch: count.map(|count| (number, count)),
             });
+            // Finished with this batch.
             true
         })?;
         Ok(found)

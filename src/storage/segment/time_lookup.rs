@@ -1,8 +1,17 @@
-//! From a timestamp to an offset in one segment: Kafka's `LogSegment.findOffsetByTimestamp`.
+//! Finds the first record at or after a time in one segment: Kafka's
+//! `LogSegment.findOffsetByTimestamp`.
 //!
-//! A time index entry names the record with the largest timestamp so far, and is written together
-//! with an offset index entry. So the first record at or after a time lies shortly before the record
-//! of the first time entry that is late enough, after the preceding offset entry.
+//! Timestamps need not rise with offsets, so a time index entry holds the largest timestamp so far,
+//! and the last offset of the batch that has it. Whenever a batch gets an offset index entry, the
+//! time index gets an entry too if that maximum has grown.
+//!
+//! Take the time index entries (time 100, offset 40) and (time 200, offset 95), and offset index
+//! entries for 50, 80 and 110. A lookup of time 150 finds the entry (200, 95). At offset 80 the
+//! maximum was still 100, or there would be an entry in between. So the scan starts at offset 80,
+//! the last offset index entry below 95.
+//!
+//! The time index may be damaged, so the entries that a lookup relies on are checked against the
+//! log. If one is wrong, the whole segment is scanned.
 
 #![forbid(unsafe_code)]
 
@@ -17,29 +26,35 @@ use crate::record::StoredRecord;
 
 #[derive(Default)]
 pub(in crate::storage) struct TimeLookup {
-    /// The offset and timestamp of the record, or the offset of damage that may hide it.
+    /// The offset and timestamp of the record. If the record may have been lost to damage, they are
+    /// the first lost offset and the wanted time, so that a read from there reports the damage.
     pub(in crate::storage) found: Option<(i64, i64)>,
     /// The time index does not match the log, and should be rebuilt.
     pub(in crate::storage) is_index_wrong: bool,
 }
 
 impl<F: Fs> Segment<'_, F> {
-    /// Finds the first record at or after a time, and not below the log start.
+    /// Finds the first record whose timestamp is at least `timestamp`, and whose offset is at least
+    /// `log_start`. `is_active` says whether this is the log's active segment.
     pub(in crate::storage) fn find_time(
         &mut self,
         timestamp: i64,
         log_start: i64,
         is_active: bool,
     ) -> io::Result<TimeLookup> {
-        let (number, _) = self
+        let (earlier_entries, _) = self
             .time_index
             .partition_point(|it| it.timestamp < timestamp);
-        let entry = self.time_index.get(number);
-        // A record can be later than the last entry only in the active segment, or without an index.
+        // The first index entry at or after the wanted time.
+        let entry = self.time_index.get(earlier_entries);
+        // The time index of a sealed segment ends with its largest timestamp, unless the index is
+        // missing. So if all entries are too early, all records are.
         if entry.is_none() && !is_active && self.time_index.len() > 0 {
             return Ok(TimeLookup::default());
         }
-        let previous = number.checked_sub(1).and_then(|it| self.time_index.get(it));
+        let previous = earlier_entries
+            .checked_sub(1)
+            .and_then(|it| self.time_index.get(it));
         let (walk, is_index_wrong) = self.walk_to_time(previous, entry, log_start)?;
         Ok(TimeLookup {
             found: self.scan_for_time(walk, timestamp, log_start, entry)?,
@@ -47,9 +62,12 @@ impl<F: Fs> Segment<'_, F> {
         })
     }
 
-    /// A walk that begins before the record of `entry`, and whether the time index is wrong. Garbage
-    /// in it may have misled the search, so both entries are checked against the log. If either is
-    /// wrong, the walk covers the whole segment.
+    /// Chooses where the scan starts. Returns a walk from there, and whether the time index is
+    /// wrong.
+    ///
+    /// `previous` is the last index entry before the wanted time, and `entry` is the next. Garbage
+    /// in the index may have misled the binary search, so both are checked against the log. If
+    /// either is wrong, the walk covers the whole segment from the log start offset on.
     fn walk_to_time(
         &mut self,
         previous: Option<TimeRow>,
@@ -63,24 +81,29 @@ impl<F: Fs> Segment<'_, F> {
                 is_wrong |= !self.matches_log(entry)?;
             }
         }
-        let below = match entry {
+        let start_below = match entry {
             _ if is_wrong => 0,
             Some(entry) => self.absolute(entry.relative),
+            // Only the batches from the last offset index entry on can be late enough.
             None => i64::MAX,
         };
-        let walk = self.walk_before(below.max(log_start + 1))?;
-        // An indexed record before `entry` that is later than `previous` proves that entries are missing.
+        let walk = self.walk_before(start_below.max(log_start + 1))?;
+        // The walk starts at an indexed batch. If that batch precedes `entry` but has a larger
+        // timestamp than `previous`, it should have a time index entry between the two. So entries
+        // are missing, and the wanted record may be anywhere.
         if walk.position() > 0
             && let Some(head) = self.header(walk.position())?
-            && head.last_offset < below
+            && head.last_offset < start_below
             && previous.is_none_or(|previous| head.max_timestamp > previous.timestamp)
         {
-            return Ok((self.walk_before(log_start + 1)?, true));
+            is_wrong = true;
+            return Ok((self.walk_before(log_start + 1)?, is_wrong));
         }
         Ok((walk, is_wrong))
     }
 
-    /// Whether the log has the record that a time entry names, with that timestamp.
+    /// Whether the log has a batch with the last offset and largest timestamp of a time index
+    /// entry.
     fn matches_log(&mut self, entry: TimeRow) -> io::Result<bool> {
         let offset = self.absolute(entry.relative);
         let mut walk = self.walk_before(offset)?;
@@ -92,6 +115,8 @@ impl<F: Fs> Segment<'_, F> {
         Ok(false)
     }
 
+    /// Continues `walk` to the first wanted record, and returns the value of [`TimeLookup::found`].
+    /// `entry` is the first time index entry at or after `timestamp`.
     fn scan_for_time(
         &mut self,
         mut walk: Walk,
@@ -108,7 +133,8 @@ impl<F: Fs> Segment<'_, F> {
                     if head.max_timestamp < timestamp || head.last_offset < log_start => {}
                 Step::Entry { position, head } => {
                     let batch = self.window.entry(position, &head)?;
-                    // Compaction may have removed the records that were late enough.
+                    // The header's timestamp is late enough, but compaction may have removed the
+                    // records that had it. The scan then goes on.
                     if let Ok((_, content)) = self.bounds.layout.content(batch)
                         && let Ok(Some(record)) = self.decoder.first_record(content, is_wanted)
                     {
@@ -116,9 +142,10 @@ impl<F: Fs> Segment<'_, F> {
                     }
                 }
                 Step::Damage(damage) => {
-                    let first = damage.offset.max(log_start);
-                    if first < damage.next_offset && self.may_hide(&damage, entry, timestamp)? {
-                        return Ok(Some((first, timestamp)));
+                    let first_lost = damage.offset.max(log_start);
+                    let has_lost_offsets = first_lost < damage.next_offset;
+                    if has_lost_offsets && self.may_hide_time(&damage, entry, timestamp)? {
+                        return Ok(Some((first_lost, timestamp)));
                     }
                 }
                 Step::End => return Ok(None),
@@ -126,8 +153,10 @@ impl<F: Fs> Segment<'_, F> {
         }
     }
 
-    /// Whether the time index, the damaged header or the next one places `timestamp` in the damage.
-    fn may_hide(
+    /// Whether a damaged range may have held the first record at or after `timestamp`. That is
+    /// assumed if the damaged header or the header after the range has such a timestamp, or if the
+    /// time index entry `entry` points into the range.
+    fn may_hide_time(
         &mut self,
         damage: &Stretch,
         entry: Option<TimeRow>,
@@ -156,8 +185,9 @@ impl<F: Fs> Segment<'_, F> {
         Ok(end)
     }
 
-    /// The largest timestamp of the intact batches that begin within a range of positions, and the
-    /// position at which the next one begins, if there is one.
+    /// Scans the intact batches that begin within `positions`. Returns their largest timestamp, and
+    /// the position of the next intact batch, if there is one. A caller can so scan a segment in
+    /// slices.
     pub(in crate::storage) fn largest_timestamp_in(
         &mut self,
         positions: Range<u64>,
