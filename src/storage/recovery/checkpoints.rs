@@ -1,4 +1,17 @@
-//! Reads a partition's checkpoints, and drops those that its log contradicts.
+//! Reads what was recorded about a partition outside its segments, and checks it against the log.
+//!
+//! | Record | File | Meaning |
+//! |---|---|---|
+//! | recovery point | `recovery-point` | the log is synced below this offset |
+//! | log start offset | `log-start-offset` | the records below this offset are deleted |
+//! | start marker | `start-<offset>`, in the partition | the base offset of the oldest segment |
+//!
+//! The first two files have one line for each partition. A wrong number in them could skip checks
+//! or delete records, so a number that the log contradicts is dropped. Retention renames the start
+//! marker before it deletes a segment, which tells a deleted segment from a lost one.
+//!
+//! This file also derives which records may have been unsynced at a crash. The scan needs that to
+//! tell the traces of a power cut from damage.
 
 use super::Opening;
 use crate::api::offsets_text;
@@ -7,22 +20,25 @@ use crate::storage::FsyncPolicy;
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::data_dir::{UNKNOWN, first_segment};
 
-/// The most offsets that a segment spans. If segments are missing at the end of a log, their
-/// offsets count toward the last one that exists.
+/// The most offsets that one segment can span, because index entries store them in 31 bits.
 const SEGMENT_OFFSETS_MAX: i64 = 1 << 31;
 
 /// How much of a log was synced before the broker stopped. Missing records are damage if they were
 /// synced, and otherwise a loss that the fsync policy allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Synced {
-    /// A clean shutdown synced it all, but the recovery point is lost.
+    /// The shutdown was clean, so it synced the whole log, but no recovery point is stored.
     Everything,
+    /// The usual case: the records below the recovery point were synced, and later ones may not
+    /// have been. For a new partition, the recovery point is 0.
     ToRecoveryPoint,
-    /// The recovery point was lost in a crash, so any loss may also be damage.
+    /// The broker crashed, and the recovery point is lost. Any missing record may have been synced.
     Unknown,
 }
 
-/// Whether a log whose last segment has this base offset can have reached `point`.
+/// Whether a recovery point is plausible for a log whose last segment has the base offset
+/// `last_base`. It may lie beyond that segment's records, which can be lost, but not beyond the
+/// offsets that one segment can span. That limit also applies if later segments are missing.
 pub(crate) fn is_possible_recovery_point(point: i64, last_base: Option<i64>) -> bool {
     last_base.is_none_or(|base| point <= base.saturating_add(SEGMENT_OFFSETS_MAX))
 }
@@ -35,18 +51,23 @@ impl<F: Fs> Opening<'_, F> {
         self.recovery_point = self.checked_recovery_point(last_base);
         self.synced = match checkpoints.recovery_line(self.topic, self.partition) {
             None | Some(UNKNOWN) if is_clean => Synced::Everything,
+            // The partition's line says that its recovery point was lost.
             Some(UNKNOWN) => Synced::Unknown,
-            _ => Synced::ToRecoveryPoint,
+            // A partition without a line is new, so none of it is known to be synced.
+            None | Some(_) => Synced::ToRecoveryPoint,
         };
         let log_start = checkpoints.log_start(self.topic, self.partition);
-        self.check_first_segment(listing, log_start);
+        self.reconcile_start_marker(listing, log_start);
         self.min_end_offset = match last_base {
+            // The log start offset is checked against the segments later, in `checked_log_start`.
             Some(_) => self.recovery_point,
+            // Without segments, these two numbers are the only evidence of assigned offsets.
             None => self.recovery_point.max(log_start),
         };
     }
 
-    /// The recovery point. If the log cannot have reached it, returns 0, so that all is scanned.
+    /// Returns the stored recovery point. If it is missing or implausible, returns 0, so that the
+    /// whole log is scanned. An implausible one is also removed from the checkpoint.
     pub(super) fn checked_recovery_point(&self, last_base: Option<i64>) -> i64 {
         let checkpoints = &self.context.checkpoints;
         let point = checkpoints.recovery_point(self.topic, self.partition);
@@ -62,8 +83,8 @@ impl<F: Fs> Opening<'_, F> {
         0
     }
 
-    /// The log start offset. If the log ends below it, returns 0: a wrong number must not delete
-    /// every record.
+    /// Returns the stored log start offset. If the log ends below it, removes it from the
+    /// checkpoint and returns 0: a wrong number must not delete every record.
     pub(super) fn checked_log_start(&self, log_end: i64) -> i64 {
         let checkpoints = &self.context.checkpoints;
         let log_start = checkpoints.log_start(self.topic, self.partition);
@@ -80,14 +101,20 @@ impl<F: Fs> Opening<'_, F> {
         0
     }
 
-    /// Reports the loss of the oldest segments. If an older version shortened the log, or it was
-    /// copied here, records where it begins now.
-    fn check_first_segment(&mut self, listing: &Listing, log_start: i64) {
+    /// Handles a log whose oldest segment begins above its start marker. Either segments are lost,
+    /// which is reported, or the marker is out of date, and is moved.
+    ///
+    /// A marker is out of date if the partition was copied here, or if a release without markers
+    /// (0.5.0 or older) has deleted segments.
+    fn reconcile_start_marker(&mut self, listing: &Listing, log_start: i64) {
         let first_base = listing.logs.keys().next().copied().unwrap_or(0);
-        let gap = listing.recorded_start..first_base;
+        let marker_offset = listing.recorded_start;
+        let gap = marker_offset..first_base;
         if gap.is_empty() {
             return;
         }
+        // Offsets count as lost only if they were synced and not meant to be deleted, and if the
+        // markers of this data directory are known to be up to date.
         if let Some(lost) = first_segment::lost_in(gap, log_start, self.recovery_point)
             && self.context.checkpoints.has_recorded_starts()
         {
@@ -98,23 +125,35 @@ impl<F: Fs> Opening<'_, F> {
                 self.label(),
                 offsets_text(lost.start, lost.end - 1)
             );
-        } else if !self.health.may_change_files()
-            || first_segment::record(&self.context.fs, &self.dir, first_base).is_err()
-        {
+            return;
+        }
+        let is_moved = if self.health.may_change_files() {
+            first_segment::record(&self.context.fs, &self.dir, first_base).is_ok()
+        } else {
+            false
+        };
+        if !is_moved {
+            // Keeps the broker from declaring the markers up to date. The next startup would take
+            // this gap for a loss.
             self.context.has_unrecorded_start.set(true);
         }
     }
 
-    /// The offset from which a crash may have left sectors of a segment unwritten, if that is
-    /// known. The records that the journal has restored were synced there.
+    /// The offset from which a power cut may have left sectors of a segment unwritten. `None` if
+    /// the whole segment was synced, or if it is unknown how much was.
     pub(super) fn unsynced_from(&self, is_last: bool) -> Option<i64> {
-        let replayed = self.context.replayed_end(self.topic, self.partition);
-        self.may_be_unsynced(is_last)
-            .then(|| self.recovery_point.max(replayed))
+        if !self.may_be_unsynced(is_last) {
+            return None;
+        }
+        // The records below this offset were synced in the journal, and startup has copied them
+        // from there to the segment again.
+        let journal_end = self.context.replayed_end(self.topic, self.partition);
+        Some(self.recovery_point.max(journal_end))
     }
 
-    /// Whether a segment's records above the recovery point may be unsynced. Under `always`, a roll
-    /// syncs a segment before it creates the next.
+    /// Whether it is normal for a segment to have had unsynced records above the recovery point.
+    /// Under `fsync=always` that holds only for the last segment, because a roll syncs a segment
+    /// before it creates the next.
     pub(super) fn may_be_unsynced(&self, is_last: bool) -> bool {
         self.synced == Synced::ToRecoveryPoint
             && (is_last || self.context.fsync != FsyncPolicy::Always)

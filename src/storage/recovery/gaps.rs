@@ -1,9 +1,16 @@
-//! Records the offsets that are missing at the end of a segment, in the file `cleaned`.
+//! Records the offsets that recovery finds missing at the end of a segment.
 //!
-//! - A segment is *short* if a power cut took its unsynced end. The fsync policy allows that, so
-//!   the log stays healthy and readers skip the gap.
-//! - It has *lost* records if they were synced. That is damage: readers get an error until a repair
-//!   accepts the loss.
+//! Once the recovery point has passed a gap, no later startup could tell what caused it. So each
+//! gap is recorded at once in the partition's file `cleaned`, which also holds the progress of
+//! compaction. There are two kinds:
+//!
+//! - A *short* segment has lost records that were not synced yet. If the fsync policy allows that,
+//!   the log stays healthy. Readers skip the gap.
+//! - A segment marked *lost* lacks records that were synced. That is damage: readers get an error
+//!   at the gap until `mini-broker repair` accepts the loss.
+//!
+//! The scans note their findings first. When all are done, `record_gaps` writes the file, and
+//! truncates the incomplete (torn) writes at the ends of short sealed segments.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,51 +26,62 @@ use crate::storage::data_dir::cleaned::Cleaned;
 use crate::storage::log::torn_end::quarantine;
 use crate::storage::names::{CLEANED, segment_file};
 
-/// A segment that lacks its unsynced end. The missing offsets are not assigned again.
+/// A segment that has lost unsynced records at its end. Their offsets are not assigned again.
 pub(super) struct ShortSegment {
     base: i64,
-    /// Where its torn write begins, or else its size.
+    /// The position at which its torn write begins, or its size if it has none.
     intact_bytes: u64,
+    /// The size of its `.log` file.
     size: u64,
     missing: Range<i64>,
-    /// Whether compaction cannot explain the gap.
+    /// Whether records are certainly lost. A segment that merely ends early, without a torn write,
+    /// may also have been compacted.
     is_certain: bool,
 }
 
 impl<F: Fs> Opening<'_, F> {
-    /// Notes a scanned sealed segment as short if it lacks the unsynced end of `offsets`.
+    /// Notes a scanned sealed segment as short if unsynced records are missing at its end.
+    /// `offsets` reach from its base offset to the next segment's.
     pub(super) fn note_if_short(&mut self, offsets: Range<i64>, size: u64, scan: &ScanResult) {
+        // Damage at the end explains the missing offsets, and has been reported already.
         let last_damage = scan.damaged.last();
         let ends_in_damage = last_damage.is_some_and(|bad| bad.next_position >= size);
-        let is_unsynced = (self.recovery_point..offsets.end).contains(&scan.end_offset);
-        if is_unsynced && !ends_in_damage && self.synced != Synced::Everything {
+        let lacks_unsynced_end = (self.recovery_point..offsets.end).contains(&scan.end_offset);
+        if lacks_unsynced_end && !ends_in_damage && self.synced != Synced::Everything {
             self.short_segments.push(ShortSegment {
                 base: offsets.start,
-                intact_bytes: scan.torn_from.unwrap_or(size),
+                intact_bytes: scan.truncate_at.unwrap_or(size),
                 size,
                 missing: scan.end_offset..offsets.end,
-                is_certain: scan.torn_from.is_some(),
+                is_certain: scan.truncate_at.is_some(),
             });
         }
     }
 
-    /// Notes that the last segment, which keeps `bytes`, ends below `min_end_offset`.
-    pub(super) fn note_missing_end(&mut self, base: i64, bytes: u64, scan: &ScanResult) {
+    /// Notes that the last segment lacks records whose offsets are known to have been assigned: it
+    /// ends below `min_end_offset`. `kept_bytes` is its size after any truncation.
+    pub(super) fn note_missing_end(&mut self, base: i64, kept_bytes: u64, scan: &ScanResult) {
         let start = scan.end_offset;
         if start >= self.recovery_point {
-            // The log is being reopened: a failed sync took records that readers could see.
+            // Only unsynced records are missing. This happens when a running log is reopened after
+            // a failed sync has lost records that readers could already see.
             self.short_segments.push(ShortSegment {
                 base,
-                intact_bytes: bytes,
-                size: bytes,
+                intact_bytes: kept_bytes,
+                size: kept_bytes,
                 missing: start..self.min_end_offset,
                 is_certain: true,
             });
             return;
         }
-        let end = self.min_end_offset.max(scan.torn_end_offset);
+        // Synced records are missing. `record_gaps` marks the segment as lost.
+        let end = match scan.torn_end_offset {
+            Some(torn_end) => self.min_end_offset.max(torn_end),
+            None => self.min_end_offset,
+        };
         self.report.damaged += 1;
-        self.health.note_named_damage(base, bytes, (start, end));
+        self.health
+            .note_named_damage(base, kept_bytes, (start, end));
         log::error!(
             "{}: the records at {} are missing after the end of {base:020}.log; readers continue at offset {end}",
             self.label(),
@@ -71,11 +89,12 @@ impl<F: Fs> Opening<'_, F> {
         );
     }
 
-    /// Reads `cleaned`, adds this recovery's gaps, and truncates the short sealed segments. Updates
-    /// their entries in `sizes`.
+    /// Adds this recovery's gaps to the file `cleaned`, and returns its contents. Also truncates
+    /// the torn writes of sealed segments, and updates their sizes in `sizes`, which is keyed by
+    /// base offset.
     ///
-    /// Fails if a new gap cannot be recorded: once the recovery point has passed it, it could not
-    /// be told from damage or from compaction.
+    /// Fails if a new gap cannot be recorded: once the recovery point has passed the gap, it could
+    /// not be told from damage or from compaction.
     pub(super) fn record_gaps(
         &mut self,
         sizes: &mut BTreeMap<i64, u64>,
@@ -84,7 +103,9 @@ impl<F: Fs> Opening<'_, F> {
     ) -> Result<Cleaned, Error> {
         let (fs, checkpoints) = (&self.context.fs, &self.context.checkpoints);
         let mut cleaned = Cleaned::read(fs, &self.dir);
-        if !cleaned.check(log_end) {
+        // `check` also discards the contents if they do not fit the log.
+        let fits_log = cleaned.check(log_end);
+        if !fits_log {
             log::error!(
                 "{}: {CLEANED} names offsets after the log's end {log_end}: compaction begins again",
                 self.label()
@@ -94,6 +115,7 @@ impl<F: Fs> Opening<'_, F> {
         let last_base = last.active.base;
         let mut sealed = sizes.clone();
         sealed.remove(&last_base);
+        // Report the losses of earlier startups, unless their segments were deleted or restored.
         cleaned.reconcile(&sealed);
         for base in cleaned.lost() {
             self.health.is_damaged = true;
@@ -103,8 +125,9 @@ impl<F: Fs> Opening<'_, F> {
             );
         }
 
+        // If the log continues above its last intact batch, its last segment is short or lost.
         let last_short = self.short_segments.last().map(|short| short.base);
-        let has_lost_end = log_end > last.end_offset && last_short != Some(last_base);
+        let has_lost_end = log_end > last.intact_end_offset && last_short != Some(last_base);
         if has_lost_end {
             cleaned.note_lost(last_base, last.active.written.bytes);
         }
@@ -128,9 +151,10 @@ impl<F: Fs> Opening<'_, F> {
                 ),
             }
         }
-        if cleaned != stored
-            && let Err(error) = cleaned.write_recovered(fs, checkpoints, &self.dir)
-        {
+        if cleaned == stored {
+            return Ok(cleaned);
+        }
+        if let Err(error) = cleaned.write_recovered(fs, checkpoints, &self.dir) {
             if has_new_gaps {
                 return Err(error);
             }
@@ -139,22 +163,32 @@ impl<F: Fs> Opening<'_, F> {
         Ok(cleaned)
     }
 
+    /// Adds the short segments to `cleaned`, and reports their losses.
     fn record_short_segments(&mut self, cleaned: &mut Cleaned) {
         for short in std::mem::take(&mut self.short_segments) {
-            if !short.is_certain && (cleaned.is_there() || cleaned.is_short(short.base)) {
+            // Compaction or a repair of this log, or an earlier recovery, may explain the gap.
+            let was_compacted_or_repaired = cleaned.is_there();
+            let is_explained = was_compacted_or_repaired || cleaned.is_short(short.base);
+            if is_explained && !short.is_certain {
                 continue;
             }
             let Range { start, end } = short.missing;
-            let bytes = (short.intact_bytes, short.size);
-            cleaned.note_short(short.base, bytes, start.abs_diff(short.base));
-            // Compaction on another broker may have made the gap, so it is not reported. It is
-            // recorded anyway, because the cleanup policy can change.
+            let remaining_records = start.abs_diff(short.base);
+            cleaned.note_short(
+                short.base,
+                (short.intact_bytes, short.size),
+                remaining_records,
+            );
+            // The partition may be a copy that another broker has compacted, so the gap is not
+            // reported. It is recorded anyway, because the cleanup policy can change.
             if !short.is_certain && self.config.cleanup.compacts() {
                 continue;
             }
             self.report.damaged += 1;
             self.report.torn_bytes += short.size - short.intact_bytes;
-            self.health.is_damaged |= !self.may_be_unsynced(false);
+            // The loss is damage unless a sealed segment may have unsynced records.
+            let is_last = false;
+            self.health.is_damaged |= !self.may_be_unsynced(is_last);
             log::error!(
                 "{}: the records at {} had not reached the disk, and are lost; readers continue at {end}",
                 self.label(),
@@ -163,12 +197,15 @@ impl<F: Fs> Opening<'_, F> {
         }
     }
 
+    /// Copies a sealed segment's bytes from position `length` on to a `.torn` file, and then
+    /// truncates them durably.
     fn truncate_sealed(&self, base: i64, length: u64) -> io::Result<()> {
         self.unshare(base)?;
         let (context, label) = (self.context, self.label());
         let path = segment_file(&self.dir, base, "log");
         let log = context.fs.open(&path, OpenMode::Write)?;
-        quarantine(context, &label, (&self.dir, base), &log, length, true)?;
+        let must_sync = true;
+        quarantine(context, &label, (&self.dir, base), &log, length, must_sync)?;
         log.set_len(length)?;
         log.sync_data()
     }

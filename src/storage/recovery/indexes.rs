@@ -1,13 +1,22 @@
-//! Rebuilds the offset and time indexes of a segment after a crash.
+//! Brings the offset index and the time index of a segment up to date after a crash.
 //!
-//! The indexes are not synced with their segment, so they may end early or hold garbage. Their
-//! entries up to the recovery point stay, if the segment confirms the last of them. The scan starts
-//! at that entry, and creates the others again. Only what differs is written.
+//! The indexes are not synced with their segment, so a crash may leave them incomplete or with
+//! garbage. Rebuilding them from the start would read the whole segment, so recovery keeps their
+//! entries up to the recovery point, the offset below which the log is known to be synced:
+//!
+//! 1. [`StoredIndexes::begin_rebuild`] finds the last offset index entry at or below the recovery
+//!    point that points to an intact batch. The entries up to that one are kept.
+//! 2. The scan (`scan.rs`) starts at that batch, and adds the later entries to an [`IndexRebuild`].
+//! 3. [`IndexRebuild::write`] changes the files, but only from the first entry on that differs.
+//!
+//! The two indexes must stay a pair. Whenever a batch gets an offset index entry, the time index
+//! gets one too if the largest timestamp has grown, and lookups by time rely on that.
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use super::NO_NEXT_SEGMENT;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
@@ -19,7 +28,7 @@ use crate::storage::segment::time_index::{TimeIndex, TimeRow};
 use crate::storage::segment::walk::Bounds;
 use crate::storage::segment::window::Window;
 
-/// The read size for one header or small entry, when the next read is far away.
+/// The read size for one header or small batch, when the next read is far away.
 pub(super) const PROBE_CHUNK_BYTES: usize = 512;
 /// The read size for consecutive headers.
 const HEADERS_CHUNK_BYTES: u64 = 8 * 1024;
@@ -40,11 +49,13 @@ impl<'a, F: Fs> StoredIndexes<'a, F> {
         })
     }
 
+    /// The offset index, if its file exists.
     pub(super) fn offset_rows(&self) -> Option<&dyn OffsetRows> {
         Some(self.offsets.as_ref()?)
     }
 
-    /// Decides which entries stay, and so where the scan starts.
+    /// Decides which index entries are kept, and so where the scan starts. If none can be kept, it
+    /// starts at the beginning of the segment.
     pub(super) fn begin_rebuild(
         &self,
         window: &mut Window<'_>,
@@ -56,7 +67,8 @@ impl<'a, F: Fs> StoredIndexes<'a, F> {
         if offsets.is_some_and(SparseIndex::is_disordered)
             || times.is_some_and(SparseIndex::is_disordered)
         {
-            // The entries before the disorder may have gaps, so none is kept.
+            // No crash puts entries out of order. Even those before the disorder may have gaps, so
+            // none is kept.
             log::error!(
                 "an index of {} is out of order: rebuilding both",
                 segment_file(self.name.dir, self.name.base, "log").display()
@@ -67,137 +79,169 @@ impl<'a, F: Fs> StoredIndexes<'a, F> {
             rebuild = start.begin_rebuild(window, times)?;
         }
         if let Some(times) = times {
+            // The later time entries are used again if the scan confirms them.
             let later = (rebuild.kept_times..times.len()).map_while(|number| times.get(number));
-            rebuild.builder.keep_times(later);
+            rebuild.builder.keep_old_time_entries(later);
         }
         Ok(rebuild)
     }
 }
 
-/// The entry of the offset index at which a scan starts.
+/// The last offset index entry that is kept. The scan starts at its batch.
 struct ScanStart<'a, F: Fs> {
     bounds: Bounds,
     index: &'a OffsetIndex<F>,
+    /// The entry's number in `index`, from 0.
     number: usize,
-    row: OffsetRow,
+    entry: OffsetRow,
+}
+
+/// The result of [`ScanStart::time_entries_after`].
+struct TimeEntries {
+    /// Holds the new time entries, and continues both indexes from the start of the scan.
+    builder: IndexBuilder,
+    /// Whether a batch header has the offset and timestamp of the last kept time entry. It is also
+    /// true if no entry is kept.
+    is_last_kept_confirmed: bool,
 }
 
 impl<'a, F: Fs> ScanStart<'a, F> {
-    /// The last entry at or below the recovery point that the segment confirms. Only the sorted
-    /// part of the index is searched.
+    /// Finds the last entry at or below the recovery point that points to an intact batch. Only the
+    /// leading entries that are in order are searched.
     fn find(
         window: &mut Window<'_>,
         bounds: Bounds,
         index: &'a OffsetIndex<F>,
         recovery_point: i64,
     ) -> io::Result<Option<Self>> {
-        let is_durable = |row: OffsetRow| bounds.base + i64::from(row.relative) <= recovery_point;
-        let durable = partition_point(index.rising_rows(), |number| {
+        let is_durable =
+            |entry: OffsetRow| bounds.base + i64::from(entry.relative) <= recovery_point;
+        let durable_count = partition_point(index.rising_rows(), |number| {
             index.get(number).is_some_and(is_durable)
         });
-        for number in (0..durable).rev() {
-            if let Some(row) = index.get(number)
-                && bounds.is_met(window, row, bounds.base)?
+        for number in (0..durable_count).rev() {
+            if let Some(entry) = index.get(number)
+                && bounds.points_to_intact_batch(window, entry, bounds.base)?
             {
                 return Ok(Some(Self {
                     bounds,
                     index,
                     number,
-                    row,
+                    entry,
                 }));
             }
         }
         Ok(None)
     }
 
-    /// Keeps the time index up to this entry, and adds what it lacks up to there. If the segment
-    /// contradicts the last kept time entry, the time index is rebuilt from the segment's start.
+    /// Keeps both indexes up to the start of the scan. The time index may have lost more entries
+    /// than the offset index, so the time entries that it lacks up to there are built again.
     fn begin_rebuild(
         &self,
         window: &mut Window<'_>,
         times: Option<&TimeIndex<F>>,
     ) -> io::Result<IndexRebuild> {
-        let sorted = times.map_or(0, SparseIndex::rising_rows);
-        let time_row = |number| times?.get(number);
-        let is_kept = |number| time_row(number).is_some_and(|it| it.relative <= self.row.relative);
-        let last_kept = (0..sorted).rposition(is_kept);
-        let (kept_times, builder) = match self.times_after(window, last_kept.and_then(time_row))? {
-            (builder, true) => (last_kept.map_or(0, |last| last + 1), builder),
-            (_, false) => (0, self.times_after(window, None)?.0),
-        };
+        let sorted_count = times.map_or(0, SparseIndex::rising_rows);
+        let time_entry = |number| times?.get(number);
+        let is_kept =
+            |number| time_entry(number).is_some_and(|it| it.relative <= self.entry.relative);
+        let last_kept = (0..sorted_count).rposition(is_kept);
+        let mut kept_times = last_kept.map_or(0, |last| last + 1);
+        let mut added = self.time_entries_after(window, last_kept.and_then(time_entry))?;
+        if !added.is_last_kept_confirmed {
+            // The time index cannot be trusted, so build it again from the start of the segment.
+            kept_times = 0;
+            added = self.time_entries_after(window, None)?;
+        }
         Ok(IndexRebuild {
-            start_position: self.row.position.into(),
+            start_position: self.entry.position.into(),
             kept_offsets: self.number + 1,
             kept_times,
-            builder,
+            builder: added.builder,
         })
     }
 
-    /// Builds the time entries between `last` and the start of the scan, from headers alone. Also
-    /// returns whether a header confirms the offset and timestamp of `last`.
-    fn times_after(
+    /// Builds the time entries from the last kept one up to the start of the scan, by reading the
+    /// batch headers in between. On the way, it checks `last_kept` against its header.
+    fn time_entries_after(
         &self,
         window: &mut Window<'_>,
-        last: Option<TimeRow>,
-    ) -> io::Result<(IndexBuilder, bool)> {
-        let Self {
-            bounds, index, row, ..
-        } = *self;
-        // Later offset entries do not count, because they may be preallocated zeros.
-        let precedes_last = |number: &usize| {
-            (index.get(*number).zip(last)).is_some_and(|(it, last)| it.relative <= last.relative)
+        last_kept: Option<TimeRow>,
+    ) -> io::Result<TimeEntries> {
+        let (bounds, index, start) = (self.bounds, self.index, self.entry);
+        // Begin at the last indexed batch at or before `last_kept`, or else at position 0. The
+        // offset entries after `start` are not searched, because they may be preallocated zeros.
+        let precedes_last_kept = |number: &usize| match (index.get(*number), last_kept) {
+            (Some(entry), Some(last)) => entry.relative <= last.relative,
+            _ => false,
         };
-        let mut number = (0..=self.number).rev().find(precedes_last).unwrap_or(0);
-        let position_of = |number| index.get(number).map(|row| u64::from(row.position));
-        let mut position = position_of(number).filter(|_| number > 0).unwrap_or(0);
-        let end = u64::from(row.position);
+        let mut number = (0..=self.number)
+            .rev()
+            .find(precedes_last_kept)
+            .unwrap_or(0);
+        let position_of = |number| index.get(number).map(|entry| u64::from(entry.position));
+        let mut position = if number == 0 {
+            0
+        } else {
+            position_of(number).unwrap_or(0)
+        };
+        let end = u64::from(start.position);
 
-        let mut builder = IndexBuilder::after(Some(row), last);
-        let mut is_confirmed = last.is_none();
-        let mut at_least = bounds.base;
+        let mut builder = IndexBuilder::after(Some(start), last_kept);
+        let mut is_confirmed = last_kept.is_none();
+        let mut next_offset = bounds.base;
         window.read_at_least(end.saturating_sub(position).min(HEADERS_CHUNK_BYTES));
         while position < end {
-            // Damage below the recovery point is not reported here. It hides the times after it.
-            let Ok(head) = bounds.good_head(window, position, at_least)? else {
+            // Damage below the recovery point is not reported here. The timestamps between it and
+            // the start of the scan stay out of the index.
+            let Ok(head) = bounds.good_head(window, position, next_offset)? else {
                 break;
             };
             let relative = u32::try_from(head.last_offset - bounds.base).unwrap_or(u32::MAX);
-            is_confirmed |= last
+            is_confirmed |= last_kept
                 .is_some_and(|it| it.relative == relative && it.timestamp == head.max_timestamp);
             builder.add_timestamp(relative, head.max_timestamp);
-            // Time entries are made together with offset entries.
+            // A time entry is due at each batch that has an offset entry.
             if position_of(number) == Some(position) {
                 number += 1;
                 builder.add_time_entry();
             }
             position += u64::from(head.length);
-            at_least = head.last_offset + 1;
+            next_offset = head.last_offset + 1;
         }
 
+        // The batch at the start of the scan comes last. Either `last_kept` is its time entry, or
+        // it may need one.
         window.read_at_least(PROBE_CHUNK_BYTES as u64);
         let head = bounds.good_head(window, end, bounds.base)?;
-        if let Some(last) = last.filter(|last| last.relative == row.relative) {
+        if let Some(last) = last_kept.filter(|last| last.relative == start.relative) {
             is_confirmed = head.is_ok_and(|head| last.timestamp == head.max_timestamp);
         } else if let Ok(head) = head {
-            builder.add_timestamp(row.relative, head.max_timestamp);
+            builder.add_timestamp(start.relative, head.max_timestamp);
             builder.add_time_entry();
         }
-        Ok((builder, is_confirmed))
+        Ok(TimeEntries {
+            builder,
+            is_last_kept_confirmed: is_confirmed,
+        })
     }
 }
 
-/// What the indexes should hold: the first entries of the files, and then those of `builder`.
+/// What a segment's indexes should hold: the kept entries of each file, followed by the new entries
+/// in `builder`.
 #[derive(Debug, Default)]
 pub(super) struct IndexRebuild {
     /// The position in the segment from which the scan must add entries.
     pub(super) start_position: u64,
+    /// How many leading entries of the offset index are kept.
     kept_offsets: usize,
+    /// How many leading entries of the time index are kept.
     kept_times: usize,
     pub(super) builder: IndexBuilder,
 }
 
 impl IndexRebuild {
-    /// The numbers of entries of the offset index and of the time index.
+    /// How many entries the offset index and the time index should have.
     pub(super) fn entry_counts(&self) -> (usize, usize) {
         (
             self.kept_offsets + self.builder.offset_entries.len(),
@@ -205,10 +249,11 @@ impl IndexRebuild {
         )
     }
 
-    /// How many of those the files hold already, for lookups if the rest cannot be written.
+    /// How many leading entries of the offset index and of the time index are already correct in
+    /// the files. Lookups use only those if the files cannot be updated.
     ///
-    /// Offset entries count only below the first missing time entry: a lookup by time expects all
-    /// timestamps above the last time entry to follow the last offset entry.
+    /// Offset entries count only below the first missing time entry. A lookup for a time above the
+    /// last time entry scans only from the last offset entry on, and would otherwise miss records.
     pub(super) fn stored_counts<F: Fs>(
         &self,
         fs: &F,
@@ -220,43 +265,46 @@ impl IndexRebuild {
         let offsets = FileUpdate::plan(fs, path("index"), self.kept_offsets, offsets)?;
         let times = FileUpdate::plan(fs, path("timeindex"), self.kept_times, times)?;
         let index: Option<OffsetIndex<F>> = open_if_exists(fs, &path("index"))?;
-        let Some((missing, index)) = times.missing.first().zip(index) else {
+        let (Some(first_missing), Some(index)) = (times.missing.first(), index) else {
             return Ok((offsets.kept, times.kept));
         };
-        let is_below = |number: &usize| {
-            let row = index.get(*number);
-            row.is_some_and(|row| row.relative < missing.relative)
+        let is_below_missing = |number: &usize| {
+            let entry = index.get(*number);
+            entry.is_some_and(|entry| entry.relative < first_missing.relative)
         };
-        let below = (0..offsets.kept).take_while(is_below).count();
-        Ok((below, times.kept))
+        let usable_offsets = (0..offsets.kept).take_while(is_below_missing).count();
+        Ok((usable_offsets, times.kept))
     }
 
-    /// Updates the files of the segment that may hold `offsets`. Returns whether more than their
-    /// preallocated space has changed. Without `syncs`, the caller syncs the whole file system
-    /// before any append.
+    /// Updates both index files of the segment whose offsets, from its base offset to the next
+    /// segment's, are `offsets`. Returns whether any entry was added or removed.
+    ///
+    /// `must_sync` is false if the caller syncs the whole file system before the next append.
     pub(super) fn write<F: Fs>(
         &self,
         fs: &F,
         dir: &Path,
         offsets: Range<i64>,
-        syncs: bool,
+        must_sync: bool,
     ) -> io::Result<bool> {
         let path = |suffix| segment_file(dir, offsets.start, suffix);
-        let is_sealed = offsets.end != i64::MAX;
-        let (offset_rows, time_rows) = (&self.builder.offset_entries, &self.builder.time_entries);
-        let update = FileUpdate::plan(fs, path("index"), self.kept_offsets, offset_rows)?;
-        if syncs && !update.missing.is_empty() {
-            // A crash must not leave old time entries next to new offset entries.
+        let is_sealed = offsets.end != NO_NEXT_SEGMENT;
+        let (new_offsets, new_times) = (&self.builder.offset_entries, &self.builder.time_entries);
+        let update = FileUpdate::plan(fs, path("index"), self.kept_offsets, new_offsets)?;
+        if must_sync && !update.missing.is_empty() {
+            // Durably truncate the time index first. Another crash could otherwise leave old time
+            // entries next to new offset entries.
             cut_index::<F, TimeRow>(fs, &path("timeindex"), self.kept_times)?;
         }
-        let is_changed = update.apply(fs, is_sealed, syncs)?;
-        let update = FileUpdate::plan(fs, path("timeindex"), self.kept_times, time_rows)?;
-        Ok(update.apply(fs, is_sealed, syncs)? || is_changed)
+        let offsets_changed = update.apply(fs, is_sealed, must_sync)?;
+        let update = FileUpdate::plan(fs, path("timeindex"), self.kept_times, new_times)?;
+        let times_changed = update.apply(fs, is_sealed, must_sync)?;
+        Ok(offsets_changed || times_changed)
     }
 }
 
-/// Truncates one index file to `kept` entries, and appends the `missing` ones. Entries that it has
-/// already are not written again, so that a full disk does not stop startup.
+/// A change to one index file: truncate it to `kept` entries, and append the `missing` ones.
+/// Correct entries are not written again, so that a full disk does not stop startup.
 struct FileUpdate<'r, R> {
     path: PathBuf,
     kept: usize,
@@ -266,30 +314,30 @@ struct FileUpdate<'r, R> {
 }
 
 impl<'r, R: Row> FileUpdate<'r, R> {
-    /// The update after which `rows` follow the file's first `kept` entries.
-    fn plan<F: Fs>(fs: &F, path: PathBuf, kept: usize, rows: &'r [R]) -> io::Result<Self> {
-        let old = open_if_exists::<F, R>(fs, &path)?;
-        let row = |number| old.as_ref().and_then(|old| old.get(number));
-        let is_there = |(number, wanted): &(usize, &R)| row(*number) == Some(**wanted);
-        let same = (kept..).zip(rows).take_while(is_there).count();
-        let kept = kept + same;
-        let next = row(kept);
-        let before = kept.checked_sub(1).and_then(row);
-        let drops_entries = next.is_some_and(|next| match before {
-            Some(before) => next.may_follow(&before),
+    /// Compares the file with what it should hold: its first `kept` entries, followed by `wanted`.
+    fn plan<F: Fs>(fs: &F, path: PathBuf, kept: usize, wanted: &'r [R]) -> io::Result<Self> {
+        let file = open_if_exists::<F, R>(fs, &path)?;
+        let stored = |number| file.as_ref().and_then(|file| file.get(number));
+        let is_stored = |(number, entry): &(usize, &R)| stored(*number) == Some(**entry);
+        let already_stored = (kept..).zip(wanted).take_while(is_stored).count();
+        let kept = kept + already_stored;
+        // What follows the kept entries is a real entry if it continues their order.
+        let last_kept = kept.checked_sub(1).and_then(stored);
+        let drops_entries = stored(kept).is_some_and(|next| match last_kept {
+            Some(last_kept) => next.may_follow(&last_kept),
             // The preallocated space of an empty index is zeros.
             None => next != R::default(),
         });
         Ok(Self {
             path,
             kept,
-            missing: rows.get(same..).unwrap_or_default(),
+            missing: wanted.get(already_stored..).unwrap_or_default(),
             drops_entries,
         })
     }
 
-    /// Returns whether more than preallocated space has changed.
-    fn apply<F: Fs>(&self, fs: &F, is_sealed: bool, syncs: bool) -> io::Result<bool> {
+    /// Changes the file. Returns whether any entry was added or removed.
+    fn apply<F: Fs>(&self, fs: &F, is_sealed: bool, must_sync: bool) -> io::Result<bool> {
         let file = fs.open(&self.path, OpenMode::CreateOrKeep)?;
         let len = (self.kept * R::BYTES) as u64;
         if file.len()? != len {
@@ -298,9 +346,9 @@ impl<'r, R: Row> FileUpdate<'r, R> {
         let bytes = encode(self.missing.len(), self.missing.iter().copied());
         file.write_all_at(&bytes, len)?;
         let is_changed = !self.missing.is_empty() || self.drops_entries;
-        // An unchanged index of the active segment is synced when that is sealed. Changed indexes
-        // belong together, so a power cut must not keep only one of them.
-        if syncs && (is_sealed || is_changed) {
+        // An unchanged index of the active segment can wait for the sync at its roll. A changed one
+        // cannot: a power cut must not keep the change to only one index of the pair.
+        if must_sync && (is_sealed || is_changed) {
             file.sync_data()?;
         }
         Ok(is_changed)

@@ -1,17 +1,19 @@
-//! Turns a partition's directory into a [`Log`], whatever a crash or the disk did to its files.
+//! Opens a partition's directory as a [`Log`], whatever a crash or the disk did to its files.
 //!
-//! The recovery point is the offset below which the log is known to be synced. The rules are
-//! (docs/internals/format.md, "Startup and recovery"):
+//! Recovery must remove the incomplete writes of a crash, and keep everything else. The *recovery
+//! point* is the offset below which the log is known to be synced. A *torn write* is one that a
+//! crash interrupted. The rules are (docs/internals/format.md, "Startup and recovery"):
 //!
 //! - After a clean shutdown, only the end of the active segment is read.
-//! - After a crash, every entry from the recovery point on is checked.
-//! - What may be a torn write is copied to a `.torn` file and truncated: bad bytes that no intact
-//!   entry follows, and everything from an unwritten sector on. If they were below the recovery
-//!   point, as when the disk damages the last batch, their offsets are also reported as lost.
-//! - Other damage stays in place and is reported. Only `repair` removes it.
+//! - After a crash, every batch from the recovery point on is checked.
+//! - Bytes that may be a torn write are copied to a `.torn` file and truncated. Those are invalid
+//!   bytes that no intact batch follows, and everything from a sector on that a power cut left
+//!   unwritten. If they were below the recovery point, as when the disk damages the last batch,
+//!   their offsets are also reported as lost.
+//! - Other damage stays in place and is reported. Only `mini-broker repair` removes it.
 //! - The offset of a durable record is never assigned again.
 //!
-//! `open.rs` first has the journal replayed. Then read `Opening::run`, and its steps:
+//! Start reading at `Opening::run` in this file. Its steps are in these files:
 //!
 //! | File | Job |
 //! |---|---|
@@ -23,8 +25,9 @@
 //! | `producers.rs`, `replay.rs` | restore the state of producers and transactions |
 //! | `../log/torn_end.rs` | truncates the active segment |
 //!
-//! `open.rs` has the entry points for startup, and `reopen.rs` that for a log that found the disk
-//! full. The other files serve other occasions:
+//! `Opening::run` has two callers. At startup, `open.rs` calls it after replaying the journal into
+//! the segments. While the broker runs, `reopen.rs` calls it for a log that found the disk full.
+//! The remaining files are not part of opening a log:
 //!
 //! | File | Job |
 //! |---|---|
@@ -80,6 +83,9 @@ pub(crate) use checkpoints::is_possible_recovery_point;
 use gaps::ShortSegment;
 use segments::LastSegment;
 
+/// Stands for the next segment's base offset when a segment is the last of its log.
+const NO_NEXT_SEGMENT: i64 = i64::MAX;
+
 /// What startup knows before it reads a partition's directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StartFrom {
@@ -100,7 +106,7 @@ pub struct OpenReport {
     pub damaged: u64,
 }
 
-/// A log that is being opened.
+/// A log that is being opened: its settings, and what the steps of recovery have found so far.
 struct Opening<'o, F: Fs> {
     context: &'o Rc<LogContext<F>>,
     topic: &'o str,
@@ -108,25 +114,30 @@ struct Opening<'o, F: Fs> {
     dir: PathBuf,
     config: LogSettings,
     now_ms: i64,
-    /// Whether the broker syncs the whole file system after it has opened all logs, so that this
-    /// one need not sync each file. See [`LogContext::sync_at_once`].
+    /// Whether to skip the syncs of single files, because the broker syncs the whole file system
+    /// after it has opened all logs. See [`LogContext::sync_at_once`].
     defers_syncs: bool,
 
+    /// The offset below which the log is known to be synced, or 0 if that is unknown.
     recovery_point: i64,
+    /// What is known about the records above the recovery point.
     synced: Synced,
-    /// The offsets below this were assigned, so the log continues here even if it has lost them.
+    /// The lowest possible log end offset. The offsets below it are known to have been assigned, so
+    /// appends continue here even if the files have lost those records.
     min_end_offset: i64,
-    /// The modification time of each segment.
-    written_ms: BTreeMap<i64, i64>,
+    /// The modification time of each `.log` file, by base offset.
+    modified_ms: BTreeMap<i64, i64>,
 
-    /// The time of the last append to each scanned sealed segment, as its files suggest.
+    /// The estimated time of the last append to each scanned sealed segment, by base offset.
     appended_ms: BTreeMap<i64, i64>,
+    /// The segments that have lost unsynced records at their end. `gaps.rs` records them.
     short_segments: Vec<ShortSegment>,
-    /// Whether a scanned segment holds batches, and so may have producers.
-    has_batches: bool,
-    /// The first sync that failed.
+    /// Whether a scanned segment has record format 3, the only one that stores producer ids.
+    has_kafka_batches: bool,
+    /// The first sync that failed. [`Opening::run`] decides whether the log can open anyway.
     failed_sync: Option<Error>,
     report: OpenReport,
+    /// Whether the log is damaged, and whether it may change files and take appends.
     health: Health,
 }
 
@@ -149,29 +160,33 @@ impl<'o, F: Fs> Opening<'o, F> {
             recovery_point: 0,
             synced: Synced::Unknown,
             min_end_offset: 0,
-            written_ms: BTreeMap::new(),
+            modified_ms: BTreeMap::new(),
             appended_ms: BTreeMap::new(),
             short_segments: Vec::new(),
-            has_batches: false,
+            has_kafka_batches: false,
             failed_sync: None,
             report: OpenReport::default(),
             health: Health::default(),
         }
     }
 
-    /// Opens the log. If it is open already, `reopened_at` is its high watermark.
+    /// Opens the log. `is_clean` says whether the last shutdown was clean. If a running log is
+    /// being reopened, `old_high_watermark` is the offset up to which readers have seen it.
     fn run(
         mut self,
         is_clean: bool,
-        reopened_at: Option<i64>,
+        old_high_watermark: Option<i64>,
     ) -> Result<(Log<F>, OpenReport), Error> {
         let listing = self.list_files()?;
         self.read_checkpoints(&listing, is_clean);
-        self.min_end_offset = self.min_end_offset.max(reopened_at.unwrap_or(0));
+        self.min_end_offset = self.min_end_offset.max(old_high_watermark.unwrap_or(0));
         let last = self.recover_segments(&listing, is_clean)?;
         if let Some(error) = self.failed_sync.take() {
-            // A power cut could still take records that readers would see.
-            if reopened_at.is_some() || self.end_offset(&last) > self.recovery_point {
+            // After a failed sync, the log opens read-only, and only if all its records were
+            // durable before. A power cut could otherwise take records that readers have seen. A
+            // reopening always fails, because its purpose is to take appends again.
+            let has_unsynced_records = self.log_end_offset(&last) > self.recovery_point;
+            if old_high_watermark.is_some() || has_unsynced_records {
                 return Err(error);
             }
             log::error!("{} refuses appends: {error}", self.label());
@@ -181,27 +196,33 @@ impl<'o, F: Fs> Opening<'o, F> {
         Ok((log, report))
     }
 
-    /// Lists the directory, which the journal's replay must have brought up to date.
+    /// Lists the partition's files. Fails if the journal could not be replayed into this partition,
+    /// because its segments would then lack records.
     fn list_files(&mut self) -> Result<Listing, Error> {
         let context = self.context;
         let replayed = context.check_replayed(self.topic, self.partition);
         replayed.map_err(Error::io("recovery", &self.dir))?;
-        let mut listing = Listing::take(&context.fs, &self.dir, !self.health.may_change_files())
+        let is_read_only = !self.health.may_change_files();
+        let mut listing = Listing::take(&context.fs, &self.dir, is_read_only)
             .map_err(Error::io("read", &self.dir))?;
+        // The broker warns of `.torn` files that hold intact records until they are removed.
         for name in &listing.intact_torn {
             context.note_intact_torn(self.dir.join(name));
         }
-        self.written_ms = std::mem::take(&mut listing.written_ms);
+        self.modified_ms = std::mem::take(&mut listing.written_ms);
         Ok(listing)
     }
 
-    /// The log end offset. A log that cannot take appends ends with its last intact record.
-    fn end_offset(&self, last: &LastSegment<F>) -> i64 {
-        if self.health.may_change_files() {
-            (last.end_offset.max(self.min_end_offset)).max(last.torn_end_offset)
-        } else {
-            last.end_offset
+    /// The log end offset, which the next append gets. It follows the last intact batch, unless
+    /// higher offsets are known to have been assigned.
+    fn log_end_offset(&self, last: &LastSegment<F>) -> i64 {
+        if !self.health.may_change_files() {
+            // A log on a read-only file system assigns no offsets, so it need not skip any.
+            return last.intact_end_offset;
         }
+        let end = last.intact_end_offset.max(self.min_end_offset);
+        last.torn_end_offset
+            .map_or(end, |torn_end| end.max(torn_end))
     }
 
     /// Builds the log from its segments, restores its producers, and prepares it for appends.
@@ -222,15 +243,17 @@ impl<'o, F: Fs> Opening<'o, F> {
         Ok((log, self.report))
     }
 
+    /// Records the gaps that the scans found, and assembles the log, still without its producers.
     fn build_log(&mut self, listing: &mut Listing, last: LastSegment<F>) -> Result<Log<F>, Error> {
         let context = self.context;
-        let next_offset = self.end_offset(&last);
+        let next_offset = self.log_end_offset(&last);
         let log_start = self.checked_log_start(next_offset);
         let cleaned = self.record_gaps(&mut listing.logs, &last, next_offset)?;
         let append_times = self.append_times(&listing.logs);
         let active_base = last.active.base;
         let sealed = std::mem::take(&mut listing.logs).into_iter();
         let sealed = sealed.filter(|(base, _)| *base != active_base);
+        // A sealed segment whose torn write could not be truncated counts only up to that write.
         let sealed = sealed.map(|(base, bytes)| (base, cleaned.good_bytes(base, bytes)));
         let segments = Segments::new(sealed, last.active, append_times);
         let end = Mark {
@@ -238,9 +261,12 @@ impl<'o, F: Fs> Opening<'o, F> {
             base: active_base,
             position: segments.active.written.bytes,
         };
-        // From here on, only the log's own health counts. The one that remains permits no change.
-        let mut health = std::mem::replace(&mut self.health, Health::new(true));
+        // The log takes over the health, and later steps must ask the log for it. The stand-in that
+        // is left in `self` is read-only, so that it cannot permit a change by mistake.
+        let is_read_only = true;
+        let mut health = std::mem::replace(&mut self.health, Health::new(is_read_only));
         health.unindexed.append(&mut listing.unindexed);
+        // A damaged `.replace` file suspends compaction, which could overwrite the files beside it.
         health.obstacle = (listing.has_strange_manifest).then_some(Obstacle::StrangeManifest);
         let mut log = Log {
             context: Rc::clone(context),
@@ -265,18 +291,21 @@ impl<'o, F: Fs> Opening<'o, F> {
             pending_cut: last.truncation,
             health,
         };
-        // Appends never leave a gap within a segment.
-        log.segments.active.must_roll |= next_offset > last.end_offset;
+        // If the log end skips lost offsets, the next append starts a new segment: appends never
+        // leave a gap within one.
+        log.segments.active.must_roll |= next_offset > last.intact_end_offset;
         Ok(log)
     }
 
-    /// Truncates a torn write, or replaces an empty active segment whose base offset is below the
-    /// log end. On a full disk, the next append tries again. Then advances the recovery point.
+    /// Makes the active segment ready for appends, and then advances the recovery point.
+    ///
+    /// A torn write is truncated. An empty active segment whose base offset is below the log end
+    /// offset is rolled. If the disk is too full for either, the next append tries again.
     fn prepare_for_appends(&self, log: &mut Log<F>) -> Result<(), Error> {
         let is_empty_below_end =
             log.marks.next() > log.segments.active.base && log.segments.active.size() == 0;
         let prepared = match log.pending_cut {
-            // `sync_opened` truncates all logs together.
+            // `sync_opened` truncates the torn writes of all logs together, later in startup.
             Some(_) if self.defers_syncs => Ok(()),
             Some(_) => log.cut_pending(self.now_ms),
             None if is_empty_below_end && log.segments.active.must_roll => log.roll(self.now_ms),
@@ -290,12 +319,11 @@ impl<'o, F: Fs> Opening<'o, F> {
         }
         log.marks.publish_written();
         let checkpoints = &self.context.checkpoints;
-        // The partition may have been copied into a directory whose format has no batches yet. If
-        // raising the format fails, the next write tries again.
-        if log.segments.active.layout == Layout::V3
-            && log.segments.active.written.bytes > 0
-            && let Err(error) = checkpoints.allow_batches()
-        {
+        // The partition may have been copied into a data directory whose format version does not
+        // allow Kafka batches yet. If raising that version fails, the next write tries again.
+        let active = &log.segments.active;
+        let holds_kafka_batches = active.layout == Layout::V3 && active.written.bytes > 0;
+        if holds_kafka_batches && let Err(error) = checkpoints.allow_batches() {
             log::error!("{}: {error}", self.label());
         }
         checkpoints.set_recovery_point(self.topic, self.partition, log.marks.durable().offset);

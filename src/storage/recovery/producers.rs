@@ -1,8 +1,16 @@
-//! Restores the state of idempotent producers and transactions: from the snapshot in the file
-//! `producers`, and from the batches after it.
+//! Restores a partition's idempotent producers and transactions when its log is opened.
 //!
-//! A snapshot is removed if it is damaged, or if its offset is outside the log. All batches are
-//! then replayed, whatever their age: the clock may be wrong, so only a snapshot expires producers.
+//! The log needs each producer's last sequence numbers to detect duplicates, and the open and
+//! aborted transactions to serve `read_committed`. Reading the whole log for them would be slow, so
+//! they come from three sources:
+//!
+//! 1. The snapshot, in the file `producers`, has the state at some offset.
+//! 2. The transaction indexes (`.txnindex` files) list the aborted transactions below that offset.
+//! 3. The batches from that offset on are *replayed*: applied to the state as if just appended.
+//!
+//! If a transaction index is damaged, the transactions of the whole log are replayed. If the
+//! snapshot is missing, damaged or has an offset outside the log, the producers are too. That
+//! includes batches of any age: the clock may be wrong, so a replay never expires a producer.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::Path;
@@ -21,34 +29,36 @@ use crate::storage::log::producers::transactions::Transactions;
 use crate::storage::log::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX, Sequence};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file};
 
-/// The newest segments that startup checks for batches if there is no snapshot. Every roll after a
-/// batch writes one, so few can lack it.
+/// How many of the newest sealed segments are checked for Kafka batches if there is no snapshot.
+/// Every roll after such a batch writes a snapshot, so older segments are unlikely to matter.
 const CHECKED_SEGMENTS_MAX: usize = 100;
 
 impl<F: Fs> Opening<'_, F> {
-    /// Only batches have producers, so a log in an older record format needs no replay.
+    /// Whether the log may have producer state. Only Kafka batches (record format 3) store producer
+    /// ids, so a log that has only the older formats needs no replay.
     pub(super) fn may_have_producers(
         &self,
         log: &Log<F>,
         listing: &Listing,
     ) -> Result<bool, Error> {
-        Ok(self.has_batches
+        Ok(self.has_kafka_batches
             || log.segments.active.layout == Layout::V3
             || listing.has_producers
             || listing.has_txn_index
-            || self.has_recent_batches(log)?)
+            || self.has_recent_kafka_batches(log)?)
     }
 
-    /// Whether a sealed segment may hold batches of producers that have not expired. After
-    /// `record.version` was lowered, nothing else reveals them if the snapshot is missing.
-    fn has_recent_batches(&self, log: &Log<F>) -> Result<bool, Error> {
-        // The clock may have stepped ahead during the restart.
-        let newest_ms = self.written_ms.values().max();
+    /// Whether a sealed segment has Kafka batches that are too recent for their producers to have
+    /// expired. If the topic's `record.version` was lowered from 3 and the snapshot is missing,
+    /// nothing else reveals those producers.
+    fn has_recent_kafka_batches(&self, log: &Log<F>) -> Result<bool, Error> {
+        // The clock may have jumped ahead during the restart, so ages count from the last write.
+        let newest_ms = self.modified_ms.values().max();
         let now_ms = newest_ms.map_or(self.now_ms, |&ms| ms.min(self.now_ms));
         let newest = log.segments.sealed().range(i64::MIN..).rev();
         for (&base, _) in newest.take(CHECKED_SEGMENTS_MAX) {
             let appended_ms = log.segments.append_times().get(base);
-            let last_ms = self.written_ms.get(&base).copied().max(appended_ms);
+            let last_ms = self.modified_ms.get(&base).copied().max(appended_ms);
             if last_ms.is_some_and(|time| now_ms.saturating_sub(time) >= IDLE_MS) {
                 continue;
             }
@@ -65,8 +75,8 @@ impl<F: Fs> Opening<'_, F> {
 
     /// Loads the snapshot, and replays the batches after it. After a clean shutdown there are none.
     ///
-    /// Fails if there is no descriptor for the snapshot, or if the log cannot be read: readers
-    /// could otherwise see aborted records.
+    /// Fails if the log cannot be read, because readers could then see aborted records. Also fails
+    /// if reading the snapshot meets a temporary error, such as a lack of file descriptors.
     pub(super) fn recover_producers(
         &self,
         log: &mut Log<F>,
@@ -75,19 +85,25 @@ impl<F: Fs> Opening<'_, F> {
         let (fs, has_txn_index) = (&self.context.fs, listing.has_txn_index);
         let (start, end) = (log.segments.first_base(), log.marks.next());
         let may_write = log.health.may_change_files();
-        let mut snapshot_end = None;
-        if listing.has_producers
-            && let Some((offset, producers)) = read_snapshot(fs, &self.dir, start..=end, may_write)?
-        {
-            (snapshot_end, log.producers) = (Some(offset), producers);
+        let snapshot = if listing.has_producers {
+            read_snapshot(fs, &self.dir, start..=end, may_write)?
+        } else {
+            None
+        };
+        // The producers are known below `snapshot_end`, and the transactions below `indexed_end`.
+        // `None` means that they must be replayed from the start of the log.
+        let (mut snapshot_end, mut indexed_end) = (None, None);
+        if let Some((offset, producers)) = snapshot {
+            log.producers = producers;
+            snapshot_end = Some(offset);
+            let is_loaded = self.load_txn_indexes(&mut log.producers.transactions, has_txn_index);
+            indexed_end = is_loaded.then_some(offset);
         }
-        let transactions = &mut log.producers.transactions;
-        let indexed_end =
-            snapshot_end.filter(|_| self.load_txn_indexes(transactions, has_txn_index));
         if indexed_end.is_none() {
-            *transactions = Transactions::default();
-            transactions.is_used = has_txn_index;
-            // The next shutdown must write a snapshot, even if no batch is replayed.
+            log.producers.transactions = Transactions::default();
+            log.producers.transactions.is_used = has_txn_index;
+            // This counts the bytes that the snapshot does not cover. Any value above 0 makes the
+            // next shutdown write a snapshot, which is needed even if no batch is replayed.
             log.snapshots.bytes = 1;
         }
         log.snapshots.stored = snapshot_end.unwrap_or(0);
@@ -98,6 +114,7 @@ impl<F: Fs> Opening<'_, F> {
         if replay_from < end {
             self.replay_batches(log, replay_from, snapshot_end)?;
         }
+        // Remove the index entries of aborts whose markers the crash took from the log.
         if has_txn_index
             && may_write
             && let Err(error) = log.txn_indexes().truncate()
@@ -107,13 +124,15 @@ impl<F: Fs> Opening<'_, F> {
                 self.dir.display()
             );
         }
+        // The replay may have brought back producers that were evicted, so apply their limit.
         log.producer_state().count_recovered();
-        // A replayed producer gets the time of its segment's last append, so without a new
-        // snapshot every crash would renew it.
+        // A replayed producer counts as last seen at its segment's last append. Without a new
+        // snapshot, every crash would move that time forward, and delay the producer's expiry.
         log.snapshots.is_stale = log.snapshots.bytes > 0 && log.producer_count() > 0;
         log.drop_obsolete_aborts();
-        // Retention may delete the replayed segments next.
-        if replay_from < log.segments.active.base && log.marks.is_durable() && may_write {
+        // Retention may delete the replayed sealed segments next, so save what was read from them.
+        let has_replayed_sealed = replay_from < log.segments.active.base;
+        if has_replayed_sealed && log.marks.is_durable() && may_write {
             log.producer_state().snapshot_after_recovery();
         }
         Ok(())
@@ -131,13 +150,16 @@ impl<F: Fs> Opening<'_, F> {
                 path(base).display()
             );
         }
-        // The snapshot of an older release says nothing about the transactions of a partition
-        // copied from Kafka.
-        loaded.is_ok() && (transactions.is_used || !has_txn_index)
+        // A partition that was copied from Kafka may have transaction indexes of which the snapshot
+        // of an older release knows nothing.
+        let has_unknown_indexes = has_txn_index && !transactions.is_used;
+        loaded.is_ok() && !has_unknown_indexes
     }
 
-    /// Replays transactions from `from_offset` on, and sequence numbers from `snapshot_end` on.
-    /// Without a snapshot, it replays all sequence numbers.
+    /// Replays the batches from `from_offset` on. All of them update the transactions. Only those
+    /// that the snapshot does not cover, from `snapshot_end` on, update the sequence numbers.
+    ///
+    /// After an error, it still replays the remaining segments, and then returns the last error.
     fn replay_batches(
         &self,
         log: &mut Log<F>,
@@ -148,12 +170,15 @@ impl<F: Fs> Opening<'_, F> {
         let first = log.segments.floor(from_offset);
         let bases: Vec<i64> = log.segments.bases_from(first).collect();
         let mut producers = std::mem::take(&mut log.producers);
-        let (mut result, mut audited) = (Ok(()), None);
+        let mut result = Ok(());
+        // The audit of the partition's transactions, which only damage makes necessary.
+        let mut audited = None;
         for base in bases {
-            let active =
-                (base == log.segments.active.base).then_some(log.segments.active.last_append_ms);
-            let sealed = log.segments.append_times().get(base);
-            let appended_ms = active.or(sealed).or(Some(now_ms));
+            let last_append_ms = if base == log.segments.active.base {
+                log.segments.active.last_append_ms
+            } else {
+                log.segments.append_times().get(base).unwrap_or(now_ms)
+            };
             let has_open = !producers.transactions.open().is_empty();
             let mut damaged = Vec::new();
             let replayed_bytes = replay_segment(log, base, from_offset, has_open, |found| {
@@ -165,11 +190,17 @@ impl<F: Fs> Opening<'_, F> {
                             && snapshot_end.is_none_or(|end| head.base_offset >= end)
                             && producers.tracks(&sequence)
                         {
+                            // The time of this append is unknown, so use the segment's last one.
                             let newest = head.max_timestamp;
-                            let seen_ms =
-                                last_append_by_file(appended_ms, Some(newest), config, now_ms)
-                                    .map_or(now_ms, |time| time.min(now_ms));
+                            let seen_ms = last_append_by_file(
+                                Some(last_append_ms),
+                                Some(newest),
+                                config,
+                                now_ms,
+                            )
+                            .map_or(now_ms, |time| time.min(now_ms));
                             producers.note(&sequence, head.base_offset, newest, seen_ms);
+                            // The batch is in the log already, so it will not be rolled back.
                             producers.confirm();
                         }
                     }
@@ -183,6 +214,7 @@ impl<F: Fs> Opening<'_, F> {
                 }
                 Ok(ControlFlow::Continue(()))
             });
+            // Mark the log as damaged. The error that this returns is meant for readers.
             for bad in damaged {
                 drop(log.damage(base, bad.position, bad.offset, bad.next_offset));
             }
@@ -196,28 +228,30 @@ impl<F: Fs> Opening<'_, F> {
     }
 }
 
-/// The snapshot's offset and producers; `None` if it is damaged, or its offset is not `possible`.
+/// Reads the snapshot, and returns its offset and producers. If it is damaged, or its offset is
+/// outside `log_offsets`, it is removed if `may_write` allows that, and the result is `None`.
 fn read_snapshot<F: Fs>(
     fs: &F,
     dir: &Path,
-    possible: RangeInclusive<i64>,
+    log_offsets: RangeInclusive<i64>,
     may_write: bool,
 ) -> Result<Option<(i64, Producers)>, Error> {
     let path = dir.join(PRODUCERS);
     let parsed = match read_file(fs, &path, SNAPSHOT_BYTES_MAX) {
         Ok(text) => Producers::parse(&String::from_utf8_lossy(&text)).map_err(str::to_owned),
-        // The file may be good, and it may be all that is left of a producer's batches.
+        // The file may be intact, and the only trace of a producer whose batches are deleted. So a
+        // temporary error must not discard it.
         Err(error) if may_be_transient(&error) => {
             return Err(Error::io("read", &path)(error));
         }
         Err(error) => Err(error.to_string()),
     };
     let fault = match parsed {
-        Ok((end, producers)) if possible.contains(&end) => return Ok(Some((end, producers))),
+        Ok((end, producers)) if log_offsets.contains(&end) => return Ok(Some((end, producers))),
         Ok((end, _)) => format!(
             "it ends at offset {end}, and the log goes from {} to {}",
-            possible.start(),
-            possible.end()
+            log_offsets.start(),
+            log_offsets.end()
         ),
         Err(fault) => fault,
     };
@@ -225,7 +259,7 @@ fn read_snapshot<F: Fs>(
     if !may_write {
         return Ok(None);
     }
-    // Once the log has grown, the next startup would accept it.
+    // Remove the file. Once the log has grown past its offset, a startup would accept it.
     let removed =
         remove_if_there(fs, &path).and_then(|_| fs.sync_dir(dir).map_err(Error::io("fsync", dir)));
     if let Err(error) = removed {

@@ -1,8 +1,13 @@
-//! Recovers a running log after a sync or a rollback has failed.
+//! Recovers a running log after a sync, or the rollback of a failed write, has failed.
 //!
-//! The kernel may drop the pages that it could not write, and a later sync would not report that.
-//! So the log removes the records that it refused, writes the other unsynced ones again, and then
-//! opens as after a crash, from what the disk has.
+//! After such a failure the log takes no appends, because its files may not hold what it wrote.
+//! Syncing again proves nothing: the kernel may drop the pages that it could not write, and would
+//! not report them a second time. So [`Log::reopen`] takes three steps:
+//!
+//! 1. It removes the *refused* records: those that are in the files, but whose producers got an
+//!    error because of the failure.
+//! 2. It writes the other unsynced records again, and syncs them.
+//! 3. It opens the log as after a crash, from what the disk holds, and replaces itself by that log.
 
 use std::io;
 
@@ -13,26 +18,22 @@ use crate::storage::log::marks::Mark;
 use crate::storage::names::{log_sizes, segment_file};
 use crate::storage::{Error, FsyncPolicy};
 
-/// A log with more unsynced bytes waits for a restart, because the rewrite blocks the event loop.
+/// The most unsynced bytes that are written again. That blocks the event loop, so a log with more
+/// stays read-only until a restart.
 const REWRITE_BYTES_MAX: u64 = 64 << 20;
 
 const REWRITE_CHUNK_BYTES: usize = 1 << 20;
 
 impl<F: Fs> Log<F> {
     /// Lets a log that found the disk full ([`Log::is_full`]) take appends again, if there is room
-    /// now. An offline log is only opened, as at startup. Returns whether acknowledged records are
-    /// lost.
+    /// now. A log that is offline, because startup could not open it, is simply opened. Returns
+    /// whether acknowledged records are lost.
     ///
     /// # Errors
-    /// There is still no room; or another error, after which the log is read-only until a restart.
+    /// The disk is still full, and the caller may try again. After any other error, the log is
+    /// read-only until a restart.
     pub fn reopen(&mut self, now_ms: i64) -> Result<bool, Error> {
-        let reopened = rewrite_unsynced(self)
-            .and_then(|()| match self.wait_for_names() {
-                // Opening completes a segment replacement that has failed.
-                Err(Error::ReadOnly) if self.renames.has_coming() => Ok(()),
-                waited => waited,
-            })
-            .and_then(|()| replace_with_recovered(self, now_ms));
+        let reopened = try_reopen(self, now_ms);
         if let Err(error) = &reopened
             && !error.is_disk_full()
         {
@@ -42,21 +43,32 @@ impl<F: Fs> Log<F> {
         reopened
     }
 
-    /// The end of the log, without the records that a failure has refused.
+    /// The end of the log without the refused records. It is the end of what is written, unless the
+    /// log has failed.
     pub(crate) fn accepted_end(&self) -> Mark {
         let (durable, written) = (self.marks.durable(), self.marks.written());
-        let is_always = self.context.fsync == FsyncPolicy::Always;
-        if !self.has_failed() || is_always && durable.base != written.base {
+        if !self.has_failed() {
             return written;
         }
-        let mut end = self.marks.published();
-        if is_always || durable.offset >= end.offset {
-            end = durable;
-        }
-        // A mark may point to the end of the previous segment, which retention or compaction may
-        // have deleted. A segment after the written end does not count: a failed rollback may have
-        // removed its files.
-        if self.segments.floor(end.offset) == end.offset && end.offset <= written.base {
+        let published = self.marks.published();
+        let mut end = if self.context.fsync == FsyncPolicy::Always {
+            // Only durable records were acknowledged. A roll syncs the segment that it seals, so
+            // refused records are only looked for in the segment that was written last.
+            if durable.base != written.base {
+                return written;
+            }
+            durable
+        } else if durable.offset >= published.offset {
+            durable
+        } else {
+            // The weaker policies also acknowledge unsynced records, and show them to readers.
+            published
+        };
+        // At a segment boundary, the mark may point to the end of the earlier segment, which
+        // retention or compaction may have deleted. So point to the start of the later one, unless
+        // that lies after the written end: a failed rollback may have removed its files.
+        let is_at_boundary = self.segments.floor(end.offset) == end.offset;
+        if is_at_boundary && end.offset <= written.base {
             (end.base, end.position) = (end.offset, 0);
         }
         end
@@ -66,18 +78,22 @@ impl<F: Fs> Log<F> {
     /// backup finds them.
     pub(crate) fn discard_refused(&mut self) {
         let end = self.accepted_end();
-        if end.offset < self.marks.written().offset
-            && self.health.begin_discard()
-            && let Err(error) = self.remove_refused(end)
-        {
+        if end.offset >= self.marks.written().offset {
+            return;
+        }
+        let is_first_attempt = self.health.begin_discard();
+        if !is_first_attempt {
+            return;
+        }
+        if let Err(error) = self.remove_refused(end) {
             log::error!("{}: refused records stay on disk: {error}", self.label());
         }
     }
 
-    /// Removes what the files hold after `end`: refused records, and the segments of a roll or a
-    /// batch that could not be rolled back.
+    /// Removes everything after `end` from the files: refused records, and the segments that a
+    /// failed roll or append has created and could not remove.
     fn remove_refused(&mut self, end: Mark) -> io::Result<()> {
-        // Readers continue with what is left of a sealed segment.
+        // If `end` is in a sealed segment, shorten that segment for readers too.
         if end.base < self.segments.active.base {
             let last_append_ms = self.segments.active.last_append_ms;
             self.context.handles.forget(self.id, end.base);
@@ -91,13 +107,26 @@ impl<F: Fs> Log<F> {
             fs.sync_dir(&self.dir)?;
         }
         let log = fs.open(&segment_file(&self.dir, end.base, "log"), OpenMode::Write)?;
-        // With a pending truncation, nothing was appended, and the torn write needs its copy first.
+        // If recovery has yet to truncate a torn write, nothing was appended since. The bytes after
+        // `end` are then that write, and must stay until they are copied to a `.torn` file.
         if self.pending_cut.is_none() && log.len()? > end.position {
             log.set_len(end.position)?;
         }
-        // An earlier removal may not be durable yet.
+        // Sync even if no segment was removed now: an earlier removal may not be durable yet.
         fs.sync_dir(&self.dir)
     }
+}
+
+/// The steps of [`Log::reopen`]. Returns whether acknowledged records are lost.
+fn try_reopen<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<bool, Error> {
+    rewrite_unsynced(log)?;
+    // Background tasks that create or rename files must end before recovery lists the directory.
+    match log.wait_for_names() {
+        // Compaction could not rename its new segment into place. Recovery completes that.
+        Err(Error::ReadOnly) if log.renames.has_coming() => {}
+        waited => waited?,
+    }
+    replace_with_recovered(log, now_ms)
 }
 
 /// Removes the refused records, and writes and syncs the other unsynced ones again.
@@ -108,6 +137,7 @@ fn rewrite_unsynced<F: Fs>(log: &mut Log<F>) -> Result<(), Error> {
     let (durable, end) = (log.marks.durable(), log.accepted_end());
     log.remove_refused(end)
         .map_err(Error::io("rollback", &log.dir))?;
+    // The unsynced records reach from the durable mark to `end`, perhaps over several segments.
     let first = log.segments.floor(durable.offset).min(end.base);
     let sealed = log
         .segments
@@ -125,7 +155,8 @@ fn rewrite_unsynced<F: Fs>(log: &mut Log<F>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Writes and syncs a file from a position on, and subtracts those bytes from `budget`.
+/// Reads a file from the position `from` on, writes the same bytes back, and syncs them. Subtracts
+/// their number from `budget`, and fails if that is too small.
 fn rewrite<T: File>(file: &T, from: u64, budget: &mut u64) -> io::Result<()> {
     let len = file.len()?.saturating_sub(from);
     *budget = budget
@@ -147,28 +178,42 @@ fn rewrite<T: File>(file: &T, from: u64, budget: &mut u64) -> io::Result<()> {
 /// Recovers the log from its files, and carries over what only memory knows. Returns whether
 /// acknowledged records are lost.
 fn replace_with_recovered<F: Fs>(old: &mut Log<F>, now_ms: i64) -> Result<bool, Error> {
-    let high_watermark = (!old.is_offline()).then(|| old.high_watermark());
+    // Readers have seen nothing of an offline log.
+    let high_watermark = if old.is_offline() {
+        None
+    } else {
+        Some(old.high_watermark())
+    };
     // Recovery may truncate the indexes, and reading a truncated mapping would kill the process.
     old.segments.active.unmap_indexes();
+    // Drop the pending syncs of sealed segments, and the open files of the old log.
     old.unsynced.give_up();
     old.context.handles.forget_log(old.id);
     let name = (old.topic.as_str(), old.partition);
     let opening = Opening::new(&old.context, name, old.dir.clone(), old.config, now_ms);
-    let (mut new, report) = opening.run(false, high_watermark)?;
+    let is_clean = false;
+    let (mut new, report) = opening.run(is_clean, high_watermark)?;
     if !new.health.takes_appends() {
         return Err(new.refusal());
     }
-    // No offset that a reader has seen is assigned again, so the epoch continues.
+    // No offset that a reader has seen is assigned again, so the leader epoch need not change.
     new.epochs = std::mem::take(&mut old.epochs);
+    // Responses may still be sent from files that the old log has opened.
     new.segments.take_over_in_use(&mut old.segments);
-    let refused = old.accepted_end().offset;
-    new.producers.await_refused(&old.producers, refused);
+    // A producer whose batches were refused must send those again before any later one.
+    let first_refused = old.accepted_end().offset;
+    new.producers.await_refused(&old.producers, first_refused);
+    // After a restore or a loss of unsynced writes, startup let the producers resume. Recovery has
+    // just rebuilt their state, so repeat that.
     if let Some(offset) = new.rollback_offset() {
-        new.producers.resume_again(&old.producers, refused, offset);
+        new.producers
+            .resume_again(&old.producers, first_refused, offset);
     }
-    // SYNC fails from now on if records are lost, so the partition must not look healthy.
+    // If records are lost, the `SYNC` command fails from now on, so the partition must not look
+    // healthy.
     let has_lost = high_watermark.is_some() && report.damaged > 0;
     new.health.is_damaged |= old.health.is_damaged || has_lost;
+    // Recovery may have truncated transaction markers that the old log wrote.
     new.expect_markers_of(old);
     *old = new;
     Ok(has_lost)

@@ -1,4 +1,13 @@
-//! Replays stored batches into the state of transactions, for startup and for an index rebuild.
+//! Reads stored batches again, to rebuild the state of a partition's transactions.
+//!
+//! Which transactions are open or aborted follows from their batches, and from the commit and abort
+//! *markers* that end them. Startup (`producers.rs`) and the rebuild of a damaged transaction index
+//! (`txn_rebuild.rs`) both get a segment's batches from [`replay_segment`], and apply them with
+//! `Transactions::replay`.
+//!
+//! Lost offsets need care, because they may have held a marker. The producer's next marker would
+//! then end that transaction too, perhaps with the wrong outcome. `Transactions::replay_lost`
+//! prevents that at startup.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -21,10 +30,12 @@ pub(super) enum Replayed<'a> {
     Lost(Stretch),
 }
 
-/// Visits a segment's batches from the offset `from` on, until `visit` breaks. Returns their size.
+/// Passes the batches and the lost offsets of the segment `base` to `visit`, from the offset `from`
+/// on, until `visit` returns `Break`. Returns the total size of the visited batches.
 ///
-/// Only record format 3 has producers. A segment in an older format is skipped, unless damage hides
-/// its format, or transactions are open, whose markers its damage may have held.
+/// Only Kafka batches (record format 3) have producers, so a segment in an older format is skipped.
+/// There are two exceptions: if its first header is damaged, its format is uncertain; and if
+/// transactions are open, damage in the segment may have held their markers.
 pub(super) fn replay_segment<F: Fs>(
     log: &Log<F>,
     base: i64,
@@ -34,13 +45,11 @@ pub(super) fn replay_segment<F: Fs>(
 ) -> Result<u64, Error> {
     log.with_segment(base, |segment| {
         let bounds = segment.bounds;
-        if bounds.layout != Layout::V3
-            && !has_open_transactions
-            && bounds
-                .good_head(&mut segment.window, 0, bounds.base)?
-                .is_ok()
-        {
-            return Ok(0);
+        if bounds.layout != Layout::V3 && !has_open_transactions {
+            let first_header = bounds.good_head(&mut segment.window, 0, bounds.base)?;
+            if first_header.is_ok() {
+                return Ok(0);
+            }
         }
         let (mut walk, mut bytes) = (segment.walk_before(from)?, 0);
         loop {
@@ -55,8 +64,8 @@ pub(super) fn replay_segment<F: Fs>(
                     bytes += u64::from(head.length);
                     visit(Replayed::Batch(&head, batch))?
                 }
-                // Damage counts if it has cost offsets from `from` on. The producer of a damaged batch
-                // may send it again, so it is not replayed.
+                // Damage matters only if offsets from `from` on were lost in it. A damaged batch is
+                // not replayed, so that its producer can send it again.
                 Step::Damage(bad) if bad.next_offset > bad.offset.max(from) => {
                     visit(Replayed::Lost(bad))?
                 }
@@ -67,7 +76,10 @@ pub(super) fn replay_segment<F: Fs>(
                 return Ok(bytes);
             }
         }
-        if walk.expected().max(from) < bounds.upper && log.may_lack_records(bounds.base) {
+        // Offsets may also be missing between the last batch and the next segment. They are lost,
+        // unless compaction or a repair explains the gap.
+        let ends_early = walk.expected().max(from) < bounds.upper;
+        if ends_early && log.may_lack_records(bounds.base) {
             let missing = Stretch {
                 position: segment.size(),
                 offset: walk.expected(),
@@ -82,7 +94,8 @@ pub(super) fn replay_segment<F: Fs>(
 }
 
 impl Transactions {
-    /// Applies a stored batch of `log`. An abort goes to the index of the segment `base`.
+    /// Applies a stored batch of `log`, which may open or end a transaction. An abort is added to
+    /// the transaction index of the segment with the base offset `base`.
     pub(super) fn replay<F: Fs>(
         &mut self,
         log: &Log<F>,
@@ -99,10 +112,15 @@ impl Transactions {
         }
     }
 
-    /// Handles the open transactions that a damaged range has hit. If the outcome of one is unknown
-    /// (`in_doubt`), the last stable offset stays at its first batch. If it can be proved (`losses`),
-    /// its marker is applied, as `repair` would restore it. The first call stores its audit of the
-    /// partition in `audited`.
+    /// Handles the transactions that were open where the offsets of `bad` are lost.
+    ///
+    /// An audit of the whole partition (`txn_audit.rs`) looks for proof of their outcomes. It runs
+    /// at the first call, and is kept in `audited` for later ones.
+    ///
+    /// - Without proof, a transaction is *in doubt*. The last stable offset stays at its first
+    ///   batch, so that `read_committed` readers stop there.
+    /// - If a lost marker's outcome is proved, that marker is applied, as `repair` would restore
+    ///   it.
     pub(super) fn replay_lost<F: Fs>(
         &mut self,
         log: &Log<F>,
@@ -112,15 +130,16 @@ impl Transactions {
     ) -> io::Result<()> {
         let found = match audited {
             Some(found) => found,
-            None => audited.insert(audit(&log.context.fs, &log.dir, log.marks.next(), true)?),
+            None => {
+                let (fs, has_damage) = (&log.context.fs, true);
+                audited.insert(audit(fs, &log.dir, log.marks.next(), has_damage)?)
+            }
         };
         let lost = bad.offset..bad.next_offset;
-        for doubt in found
-            .in_doubt
-            .values()
-            .filter(|doubt| doubt.is_caused_by(&lost))
-        {
+        let in_doubt = found.in_doubt.values();
+        for doubt in in_doubt.filter(|doubt| doubt.is_caused_by(&lost)) {
             let (id, offsets) = (doubt.txn.producer.id, doubt.offsets());
+            // A transaction below the log start offset concerns no reader.
             if offsets.end > log.earliest {
                 log::error!(
                     "{}: the outcome of the transaction of producer {id} is unknown, so readers of \
@@ -131,7 +150,8 @@ impl Transactions {
                 );
                 self.hold_back(offsets);
             }
-            // One that has not ended stays open, and needs its marker from the coordinator.
+            // If the producer has since begun another transaction, this one is over. Otherwise it
+            // stays open until the transaction coordinator writes its marker.
             if doubt.has_ended {
                 self.close_without_outcome(id);
             }

@@ -1,12 +1,23 @@
-//! Chooses the segments that need a scan, and acts on what the scans find.
+//! Chooses the segments that recovery must scan, and acts on what each scan (`scan.rs`) finds.
+//!
+//! After a clean shutdown, `open_clean` checks only the end of the last segment. After a crash, or
+//! if that check fails, every segment from the recovery point on is synced and scanned, and its
+//! indexes are updated. The last segment is then opened as the active one.
+//!
+//! A scan may find a *torn write*: bytes at the end of a segment that the crash left incomplete.
+//! This file only decides where they begin. `gaps.rs` truncates sealed segments later, and
+//! `log/torn_end.rs` the active one.
+//!
+//! In this file, `base` is a segment's base offset, `upper` that of the next segment, and `size`
+//! the size of its `.log` file.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::Opening;
 use super::checkpoints::Synced;
 use super::scan::{Scan, ScanResult};
+use super::{NO_NEXT_SEGMENT, Opening};
 use crate::format::Layout;
 use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
@@ -22,27 +33,30 @@ use crate::storage::segment::time_index::TimeRow;
 use crate::storage::segment::walk::{Bounds, Step, Walk};
 use crate::storage::segment::window::Window;
 
-/// The read size after a clean shutdown, which checks about one index interval.
+/// How many bytes are read at once after a clean shutdown, when about one index interval is
+/// checked.
 const CLEAN_CHUNK_BYTES: usize = 8 * 1024;
 
 /// The last segment, opened as the active one.
 pub(super) struct LastSegment<F: Fs> {
     pub(super) active: Active<F>,
-    /// The offset after its last intact entry.
-    pub(super) end_offset: i64,
-    /// Where it must be truncated before an append.
+    /// The offset after its last intact batch.
+    pub(super) intact_end_offset: i64,
+    /// Where it must be truncated before the next append.
     pub(super) truncation: Option<PendingCut>,
-    /// See [`ScanResult::torn_end_offset`].
-    pub(super) torn_end_offset: i64,
+    /// The offset after the complete batches inside its torn write, if there are any. The log does
+    /// not assign their offsets again.
+    pub(super) torn_end_offset: Option<i64>,
 }
 
 impl<F: Fs> LastSegment<F> {
+    /// A last segment that needs no truncation.
     pub(super) fn intact(active: Active<F>, end_offset: i64) -> Self {
         Self {
             active,
-            end_offset,
+            intact_end_offset: end_offset,
             truncation: None,
-            torn_end_offset: 0,
+            torn_end_offset: None,
         }
     }
 }
@@ -69,8 +83,8 @@ impl<F: Fs> Opening<'_, F> {
         }
         let uppers = listing.logs.keys().copied().skip(1);
         for ((&base, &size), upper) in listing.logs.iter().zip(uppers) {
-            // A segment that ends exactly at the recovery point may have been sealed after that
-            // sync, so its trimmed indexes may be unsynced.
+            // This includes a segment that ends exactly at the recovery point. Its records are
+            // synced, but it may have been sealed later, so its final indexes may not be.
             if upper >= self.recovery_point {
                 self.recover_sealed(base, upper, size)
                     .map_err(Error::io("recover", &self.log_path(base)))?;
@@ -83,7 +97,8 @@ impl<F: Fs> Opening<'_, F> {
         Ok(last)
     }
 
-    /// Creates the segment of a log that has none.
+    /// Creates the first segment of a log that has none. If the checkpoints show that the log had
+    /// records, that is reported as damage, and the log continues after their offsets.
     fn create_first(&mut self) -> Result<LastSegment<F>, Error> {
         let base = self.min_end_offset;
         if base > 0 {
@@ -105,10 +120,12 @@ impl<F: Fs> Opening<'_, F> {
         Ok(LastSegment::intact(active, base))
     }
 
-    /// Opens the last segment after a clean shutdown, reading only from its last index entry on.
-    /// `None` unless its indexes are valid, and intact entries end exactly at the recovery point.
+    /// Opens the last segment after a clean shutdown, reading it only from its last index entry on.
+    ///
+    /// Returns `None` if the segment needs a full recovery after all: its indexes are invalid, that
+    /// part has damage, or the batches do not end exactly at the recovery point.
     fn open_clean(&mut self, base: i64, size: u64) -> io::Result<Option<LastSegment<F>>> {
-        let name = self.name(base, i64::MAX, size);
+        let name = self.name(base, NO_NEXT_SEGMENT, size);
         let Some(files) = SealedFiles::open_checked(&self.context.fs, &name)? else {
             return Ok(None);
         };
@@ -118,7 +135,10 @@ impl<F: Fs> Opening<'_, F> {
             files.layout
         };
         let mut window = Window::new(&*files.log, size, CLEAN_CHUNK_BYTES, Vec::new());
-        let start = files.index.last().map_or(0, |row| u64::from(row.position));
+        let start = files
+            .index
+            .last()
+            .map_or(0, |entry| u64::from(entry.position));
         let mut walk = Walk::new(Bounds::open_ended(base, layout), start, base);
         loop {
             match walk.step(&mut window, &files.index)? {
@@ -130,15 +150,16 @@ impl<F: Fs> Opening<'_, F> {
         if walk.expected() != self.recovery_point {
             return Ok(None);
         }
-        let first = window.head(layout, 0)?.ok().map(|head| head.max_timestamp);
+        let first_header = window.head(layout, 0)?.ok();
         let extent = Extent {
             bytes: size,
-            first_timestamp: first,
+            first_timestamp: first_header.map(|head| head.max_timestamp),
             max_timestamp: files.time.last(),
             offset_rows: files.index.len(),
             time_rows: files.time.len(),
         };
         self.report.scanned_bytes += window.read_bytes();
+        // Close the files, because `activate` opens them again for writing.
         drop(window);
         drop(files);
         let active = self.activate(base, extent, layout)?;
@@ -152,20 +173,23 @@ impl<F: Fs> Opening<'_, F> {
         if let Some(time) = self.last_append_ms(base, scan.indexes.builder.max_timestamp) {
             self.appended_ms.insert(base, time);
         }
-        if self.health.may_change_files()
-            && let Err(error) = self.write_indexes(&scan, base, upper)
-        {
-            let fs = &self.context.fs;
-            log::warn!(
-                "{}: indexes of {base:020}.log: {error}; they are rebuilt on demand",
-                self.label()
-            );
-            self.health.unindexed.insert(base);
-            for suffix in ["index", "timeindex"] {
-                match fs.remove_file(&segment_file(&self.dir, base, suffix)) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
+        if !self.health.may_change_files() {
+            return Ok(());
+        }
+        let Err(error) = self.write_indexes(&scan, base, upper) else {
+            return Ok(());
+        };
+        log::warn!(
+            "{}: indexes of {base:020}.log: {error}; they are rebuilt on demand",
+            self.label()
+        );
+        // The index files may be half written, so remove them.
+        self.health.unindexed.insert(base);
+        for suffix in ["index", "timeindex"] {
+            let path = segment_file(&self.dir, base, suffix);
+            match self.context.fs.remove_file(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
             }
         }
         Ok(())
@@ -173,40 +197,44 @@ impl<F: Fs> Opening<'_, F> {
 
     /// Scans the last segment, decides where it is truncated, and opens it for appends.
     fn recover_last(&mut self, base: i64, size: u64) -> io::Result<LastSegment<F>> {
-        let scan = self.scan(base, i64::MAX, size)?;
+        let scan = self.scan(base, NO_NEXT_SEGMENT, size)?;
+        // Whether records are missing whose offsets are known to have been assigned.
         let has_lost_end = scan.end_offset < self.min_end_offset;
-        // Damage that an intact entry follows is no torn write, so nothing is truncated, and
-        // appends go to a new segment.
-        let keeps_all = scan.has_damage_to_keep && !has_lost_end;
-        let truncate_at = scan.torn_from.filter(|_| !keeps_all);
-        let bytes = truncate_at.unwrap_or(size);
+        // If the newest records have damage that no crash explains, an end that looks torn may be
+        // more of that damage. So nothing is truncated, and appends go to a new segment.
+        let keeps_all = scan.has_recent_corruption && !has_lost_end;
+        let truncate_at = if keeps_all { None } else { scan.truncate_at };
+        let kept_bytes = truncate_at.unwrap_or(size);
         if has_lost_end {
-            self.note_missing_end(base, bytes, &scan);
+            self.note_missing_end(base, kept_bytes, &scan);
         }
-        self.report.torn_bytes += size - bytes;
+        self.report.torn_bytes += size - kept_bytes;
 
-        let index_entries = self.index_last(&scan, base)?;
+        let (offset_entries, time_entries) = self.update_last_indexes(&scan, base)?;
         let extent = Extent {
-            bytes,
+            bytes: kept_bytes,
             first_timestamp: scan.first_timestamp,
             max_timestamp: scan.indexes.builder.max_timestamp,
-            offset_rows: index_entries.0,
-            time_rows: index_entries.1,
+            offset_rows: offset_entries,
+            time_rows: time_entries,
         };
         let mut active = self.activate(base, extent, scan.layout)?;
-        let has_partial_indexes = index_entries != scan.indexes.entry_counts();
-        active.must_roll = has_lost_end || scan.has_damage_to_keep || has_partial_indexes;
+        let has_partial_indexes = (offset_entries, time_entries) != scan.indexes.entry_counts();
+        active.must_roll = has_lost_end || scan.has_recent_corruption || has_partial_indexes;
+        // A lost end may leave no bytes to remove, but it needs the roll that follows a truncation.
+        let needs_truncation = truncate_at.is_some() || has_lost_end;
         Ok(LastSegment {
             active,
-            end_offset: scan.end_offset,
-            truncation: (truncate_at.is_some() || has_lost_end).then_some(PendingCut::at(bytes)),
+            intact_end_offset: scan.end_offset,
+            truncation: needs_truncation.then_some(PendingCut::at(kept_bytes)),
             torn_end_offset: scan.torn_end_offset,
         })
     }
 
-    /// Syncs and scans a segment, and reports the damage that stays in it.
+    /// Syncs and scans a segment. Reports the damage that stays in it, and any intact records that
+    /// will be truncated.
     fn scan(&mut self, base: i64, upper: i64, size: u64) -> io::Result<ScanResult> {
-        let (path, is_last) = (self.log_path(base), upper == i64::MAX);
+        let (path, is_last) = (self.log_path(base), upper == NO_NEXT_SEGMENT);
         let file = self.context.fs.open(&path, self.log_mode())?;
         self.sync_before_scan(&file, &path)?;
         let scan = Scan {
@@ -219,7 +247,7 @@ impl<F: Fs> Opening<'_, F> {
             default_layout: self.config.record_version,
         }
         .run(&file)?;
-        self.has_batches |= scan.layout == Layout::V3;
+        self.has_kafka_batches |= scan.layout == Layout::V3;
         self.report.scanned_bytes += scan.read_bytes;
         if let Some(offsets) = &scan.discarded {
             log::error!(
@@ -253,6 +281,7 @@ impl<F: Fs> Opening<'_, F> {
         let synced = if !self.health.may_change_files() {
             Ok(())
         } else if self.defers_syncs {
+            // Write the file back without an fsync. The whole file system is synced later.
             file.len().and_then(|len| file.finish_writeback(0, len))
         } else {
             file.sync_data()
@@ -265,7 +294,8 @@ impl<F: Fs> Opening<'_, F> {
         Ok(())
     }
 
-    /// Makes the segments' names durable. A killed broker may have created one without that sync.
+    /// Syncs the partition's directory. The broker may have been killed between creating a segment
+    /// and syncing its name.
     fn sync_directory(&mut self) -> Result<(), Error> {
         if self.defers_syncs || !self.health.may_change_files() {
             return Ok(());
@@ -279,6 +309,7 @@ impl<F: Fs> Opening<'_, F> {
         Ok(())
     }
 
+    /// Stops the log from taking appends, and keeps the first error for `Opening::run`.
     fn fail_sync(&mut self, operation: &'static str, path: &Path, error: io::Error) {
         if self.failed_sync.is_none() {
             self.health.note_failure(&error);
@@ -286,9 +317,11 @@ impl<F: Fs> Opening<'_, F> {
         }
     }
 
+    /// Updates a segment's index files to what its scan found, and reports it if they changed.
     fn write_indexes(&mut self, scan: &ScanResult, base: i64, upper: i64) -> io::Result<()> {
-        let (fs, syncs) = (&self.context.fs, !self.defers_syncs);
-        if scan.indexes.write(fs, &self.dir, base..upper, syncs)? {
+        let (fs, must_sync) = (&self.context.fs, !self.defers_syncs);
+        let has_changed = scan.indexes.write(fs, &self.dir, base..upper, must_sync)?;
+        if has_changed {
             self.report.rebuilt_indexes += 1;
             log::info!(
                 "{}: updated the indexes of {base:020}.log from its records",
@@ -300,9 +333,9 @@ impl<F: Fs> Opening<'_, F> {
 
     /// Updates the last segment's indexes if the disk allows it. Returns how many entries of the
     /// offset index and of the time index lookups may use.
-    fn index_last(&mut self, scan: &ScanResult, base: i64) -> io::Result<(usize, usize)> {
+    fn update_last_indexes(&mut self, scan: &ScanResult, base: i64) -> io::Result<(usize, usize)> {
         if self.health.may_change_files() {
-            match self.write_indexes(scan, base, i64::MAX) {
+            match self.write_indexes(scan, base, NO_NEXT_SEGMENT) {
                 Ok(()) => return Ok(scan.indexes.entry_counts()),
                 Err(error) => log::warn!("{}: {error}; lookups scan for now", self.label()),
             }
@@ -314,11 +347,13 @@ impl<F: Fs> Opening<'_, F> {
     fn activate(&self, base: i64, extent: Extent, layout: Layout) -> io::Result<Active<F>> {
         let files = &self.context.files;
         let log = Active::open_log(files, &self.dir, base, self.log_mode())?;
-        // A roll stores this time, so it must not come from an index that nothing has checked.
-        let written_ms = self.written_ms.get(&base);
+        // The time of the last append is the file's modification time, unless the largest timestamp
+        // contradicts that. The estimate would then come from a time index that may be unchecked.
+        // The next roll stores this time for good, so the current time is used instead.
+        let modified_ms = self.modified_ms.get(&base);
         let last_append_ms = self
             .last_append_ms(base, extent.max_timestamp)
-            .filter(|time| written_ms.is_none_or(|written| written == time))
+            .filter(|estimate| modified_ms.is_none_or(|modified| modified == estimate))
             .unwrap_or(self.now_ms);
         Active::open(
             files,
@@ -332,28 +367,35 @@ impl<F: Fs> Opening<'_, F> {
         )
     }
 
-    /// Estimates the time of the last append to a segment that `append-times` does not list.
+    /// Estimates the time of the last append to a segment. It is the file's modification time,
+    /// unless the segment's largest timestamp, `newest`, shows that time to be too early.
     fn last_append_ms(&self, base: i64, newest: Option<TimeRow>) -> Option<i64> {
-        let written_ms = self.written_ms.get(&base).copied();
-        let newest = newest.map(|row| row.timestamp);
-        last_append_by_file(written_ms, newest, &self.config, self.now_ms)
+        let modified_ms = self.modified_ms.get(&base).copied();
+        let newest = newest.map(|entry| entry.timestamp);
+        last_append_by_file(modified_ms, newest, &self.config, self.now_ms)
     }
 
-    /// The times of the last appends to the sealed segments. They come from `append-times`, or from
-    /// a segment's own files if the broker was killed between a roll and the write of its line.
+    /// The time of the last append to each sealed segment. `logs` has the size of each segment.
+    ///
+    /// The times come from the file `append-times`. That file lacks a segment if the broker was
+    /// killed just after the roll, and the time is then estimated.
     pub(super) fn append_times(&self, logs: &BTreeMap<i64, u64>) -> AppendTimes {
         let mut times = AppendTimes::read(&self.context.fs, &self.dir, logs);
-        // Every sealed segment gets a time: a merge would otherwise take an older neighbor's.
-        let active = logs.keys().next_back().copied();
-        for (&base, &last_append_ms) in self.appended_ms.iter().chain(&self.written_ms) {
-            if times.get(base).is_none() && Some(base) < active {
+        // Every sealed segment needs a time. When compaction merges segments, one without a time
+        // would get that of an older neighbor. The estimate of a scan is preferred to the plain
+        // modification time.
+        let active_base = logs.keys().next_back().copied();
+        for (&base, &last_append_ms) in self.appended_ms.iter().chain(&self.modified_ms) {
+            let is_sealed = active_base.is_some_and(|active| base < active);
+            if is_sealed && times.get(base).is_none() {
                 times.insert(base, last_append_ms);
             }
         }
         times
     }
 
-    /// Must precede any write to a segment that a backup may share with other copies.
+    /// Gives a segment its own copy of its `.log` file, and must precede any write to it. In a data
+    /// directory that comes from a backup, the file may be a hard link that other backups share.
     pub(super) fn unshare(&self, base: i64) -> io::Result<()> {
         if self.context.restored.borrow().is_none() || !self.health.may_change_files() {
             return Ok(());
@@ -361,7 +403,8 @@ impl<F: Fs> Opening<'_, F> {
         restore::unshare(&self.context.fs, &self.log_path(base))
     }
 
-    /// On a read-only file system, the intact records are served and nothing is repaired.
+    /// How `.log` files are opened. On a read-only file system, the intact records are served and
+    /// nothing is repaired.
     fn log_mode(&self) -> OpenMode {
         if self.health.may_change_files() {
             OpenMode::Write

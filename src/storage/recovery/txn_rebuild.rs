@@ -1,7 +1,14 @@
-//! Rebuilds a `.txnindex` that a read found damaged, a slice at a time.
+//! Rebuilds a damaged transaction index from the log, while the broker runs.
 //!
-//! The old page summaries stay in use until the end. A page that the rebuild has not yet restored
-//! fails its checksum, so no read misses an abort.
+//! A segment's `.txnindex` file lists the transactions that were aborted in it, which
+//! `read_committed` fetches need. The file is read in *pages* of entries, and memory holds a
+//! summary of each page with its offsets and checksum. A read that finds a wrong checksum requests
+//! a rebuild.
+//!
+//! The rebuild replays the log's batches into a separate [`Transactions`], which writes the file
+//! again. It works in slices, so as not to block the event loop. The old summaries stay in use
+//! until it ends. A page that is not restored yet still fails its checksum, so no read misses an
+//! abort.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -16,19 +23,25 @@ use crate::storage::names::{TXN_INDEX, segment_file};
 use crate::storage::segment::walk::Stretch;
 use crate::work::Budget;
 
-/// The rebuild of the index of the segment `base`.
+/// The progress of one rebuild.
 struct Rebuild {
+    /// The base offset of the segment whose index is rebuilt.
     base: i64,
-    /// The offsets from `next` to `end` remain to be replayed.
+    /// The next offset to replay. The replay may begin in an earlier segment, because it must see
+    /// the first batch of each transaction that was aborted in this one.
     next: i64,
+    /// The offset at which the replay ends: the end of the index's last page.
     end: i64,
+    /// The state that the replay has built so far.
     replayed: Box<Transactions>,
 }
 
 impl<F: Fs> Log<F> {
-    /// Continues the rebuild that a read has requested.
+    /// Does one slice of the rebuild that a read has requested, if there is one. `budget` limits
+    /// the work of the slice.
     pub(crate) fn rebuild_txn_index(&mut self, budget: Budget) {
         let transactions = &mut self.producers.transactions;
+        // Take the request and its progress. They are put back below if work remains.
         let progress = transactions.rebuild.take();
         let Some(base) = transactions.damaged_index.take() else {
             return;
@@ -37,7 +50,7 @@ impl<F: Fs> Log<F> {
         let Some(index) = transactions.indexes.get(&base) else {
             return;
         };
-        // Appends move the end of the active segment's pages.
+        // The end is computed for each slice, because appends extend the active segment's index.
         let end = index.pages.last().map_or(base, |page| page.offsets.end);
         let (next, replayed) = progress.unwrap_or((index.replay_from, Box::default()));
         let mut rebuild = Rebuild {
@@ -46,7 +59,8 @@ impl<F: Fs> Log<F> {
             end,
             replayed,
         };
-        // The index also lists markers that readers cannot see yet.
+        // The index also lists abort markers above the high watermark, where reads stop. So raise
+        // the high watermark for this slice, and restore it afterward.
         let published = self.marks.published();
         self.marks.publish_written();
         let mut result = rebuild.advance(self, budget);
@@ -61,10 +75,12 @@ impl<F: Fs> Log<F> {
             return;
         };
         match result {
+            // Work remains for the next slice.
             Ok(()) if rebuild.next < end => {
                 transactions.damaged_index.set(Some(base));
                 transactions.rebuild = Some((rebuild.next, rebuild.replayed));
             }
+            // The rebuild is complete: switch to the new pages, and write their last entries.
             Ok(()) => {
                 let mut replayed = rebuild.replayed;
                 index.replace_pages(replayed.indexes.remove(&base).unwrap_or_default());
@@ -72,12 +88,13 @@ impl<F: Fs> Log<F> {
                 transactions.due.push(base);
                 if self.health.may_change_files() {
                     transactions.write_indexes(&self.context, &self.dir);
+                    // The next producer snapshot syncs the rewritten file.
                     self.snapshots.note_rebuilt(base);
                     self.producer_state().store_if_due();
                 }
                 log::warn!("{} was rebuilt from the log", path.display());
             }
-            // The next read requests it again.
+            // The error is temporary, and the next read of the index requests a new rebuild.
             Err(error) if error.is_out_of_descriptors() => {}
             Err(error) => {
                 index.has_failed_rebuild = true;
@@ -92,10 +109,13 @@ impl<F: Fs> Log<F> {
 }
 
 impl Rebuild {
-    /// Replays batches until the budget is spent or a segment ends.
+    /// Replays batches from `next` on, until the budget is spent, a segment ends, or `end` is
+    /// reached.
     fn advance<F: Fs>(&mut self, log: &Log<F>, budget: Budget) -> Result<(), Error> {
         let (base, end, replayed) = (self.base, self.end, &mut self.replayed);
-        let (segment, has_open) = (log.segments.floor(self.next), !replayed.open().is_empty());
+        let segment = log.segments.floor(self.next);
+        let has_open = !replayed.open().is_empty();
+        // Where the next slice begins: at the next segment, unless the replay stops earlier.
         let mut reached = log.segments.next_base(segment).unwrap_or(end);
         let visit = |found: Replayed<'_>| match found {
             Replayed::Batch(head, batch) => {
@@ -103,7 +123,8 @@ impl Rebuild {
                     replayed.replay(log, base, head, batch);
                 }
                 if head.base_offset < base {
-                    // Earlier markers belong to other indexes.
+                    // An abort in an earlier segment belongs to that segment's index, not to this
+                    // one.
                     replayed.indexes.clear();
                 }
                 if head.last_offset() + 1 < end && !budget.is_spent() {
@@ -112,11 +133,14 @@ impl Rebuild {
                 reached = head.last_offset() + 1;
                 Ok(ControlFlow::Break(()))
             }
+            // Lost offsets are harmless here if they lie after the index, or no transaction is
+            // open.
             Replayed::Lost(bad) if bad.offset >= end || replayed.open().is_empty() => {
                 replayed.skipped = Some(bad.offset);
                 Ok(ControlFlow::Continue(()))
             }
-            // It may have been an abort marker.
+            // Otherwise an abort marker may be lost, and the index cannot be trusted to be
+            // complete.
             Replayed::Lost(Stretch { offset, .. }) => {
                 Err(io::Error::other(format!("offset {offset} is damaged")))
             }
@@ -126,18 +150,17 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Fails if the replay found fewer aborts than the old pages have, and neither retention nor
-    /// compaction explains that.
+    /// Fails if the new index has fewer aborts than the old one, unless retention, compaction or a
+    /// repair may have removed their batches from the log.
     fn check_complete<F: Fs>(&self, log: &Log<F>) -> Result<(), Error> {
+        let Some(old) = log.producers.transactions.indexes.get(&self.base) else {
+            return Ok(());
+        };
         let rebuilt = self.replayed.indexes.get(&self.base);
-        let found = rebuilt.map_or(0, TxnIndex::file_bytes);
+        let has_fewer_aborts = rebuilt.map_or(0, TxnIndex::file_bytes) < old.written_bytes();
+        let is_start_deleted = old.replay_from < log.segments.first_base();
         let may_have_gaps = log.config.cleanup.compacts() || log.cleaned.is_there();
-        let old = log.producers.transactions.indexes.get(&self.base);
-        if old.is_some_and(|old| {
-            found < old.written_bytes()
-                && old.replay_from >= log.segments.first_base()
-                && !may_have_gaps
-        }) {
+        if has_fewer_aborts && !is_start_deleted && !may_have_gaps {
             return Err(log
                 .txn_indexes()
                 .error(io::Error::other("an aborted transaction is missing")));

@@ -1,7 +1,16 @@
-//! The active segment, which takes the appends.
+//! The active segment: the last segment of a log, which takes the appends.
 //!
-//! Batches collect in its write buffer, and their index entries in an [`IndexBuilder`].
-//! [`Active::write`] writes both, and [`Active::revert`] returns to the last successful write.
+//! One write for each append would be slow. So appended batches collect in a write buffer, and
+//! their index entries in an [`IndexBuilder`], until [`Active::write`] writes them all. The segment
+//! therefore has two states: what its files hold (`written`), and that plus the buffer.
+//!
+//! - After a failed write, [`Active::revert`] truncates the files to `written` again.
+//! - [`Active::cut_back`] also undoes successful writes, back to an earlier [`Extent`].
+//! - [`Active::must_roll_for`] decides when the log needs a new segment. [`Active::seal`] then
+//!   completes the indexes of this one.
+//!
+//! The index files are preallocated and memory-mapped. If they cannot be mapped, lookups scan the
+//! `.log` file, and the next append rolls.
 
 #![forbid(unsafe_code)]
 
@@ -21,14 +30,15 @@ use super::time_index::{TimeIndex, TimeRow};
 use crate::storage::LogConfig;
 use crate::storage::names::segment_file;
 
-/// What the files of a segment hold.
+/// How much the three files of a segment hold. A saved copy is a state to which
+/// [`Active::cut_back`] can return.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::storage) struct Extent {
     /// The size of the `.log` file.
     pub(in crate::storage) bytes: u64,
     /// The largest timestamp of the first batch.
     pub(in crate::storage) first_timestamp: Option<i64>,
-    /// The largest timestamp of all, and the record that has it.
+    /// The largest timestamp of all batches, with the last offset of the batch that has it.
     pub(in crate::storage) max_timestamp: Option<TimeRow>,
     /// The number of entries in the offset index.
     pub(in crate::storage) offset_rows: usize,
@@ -36,39 +46,45 @@ pub(in crate::storage) struct Extent {
     pub(in crate::storage) time_rows: usize,
 }
 
-/// A batch of single records that still grows at the end of the write buffer.
+/// An unfinished batch at the end of the write buffer. Records that are appended one by one are
+/// added to it.
 #[derive(Debug)]
 pub(in crate::storage) struct OpenBatch {
     pub(in crate::storage) builder: BatchBuilder,
-    /// The one timestamp of all its records, if the broker sets it.
+    /// The timestamp of all its records, if the topic uses `LogAppendTime`.
     pub(in crate::storage) append_time: Option<i64>,
 }
 
 #[derive(Debug)]
 pub(in crate::storage) struct Active<F: Fs> {
+    /// The base offset.
     pub(in crate::storage) base: i64,
+    /// The `.log` file.
     pub(in crate::storage) log: SegmentFile<F>,
     pub(in crate::storage) index: OffsetIndex<F>,
     pub(in crate::storage) time: TimeIndex<F>,
-    /// The record format of its batches, or of those to come if it is empty.
+    /// The record format of the segment's batches. In an empty segment, that of the next append.
     pub(in crate::storage) layout: Layout,
+    /// What the files hold after the last successful write.
     pub(in crate::storage) written: Extent,
-    /// The batches that are appended, but not written yet.
+    /// The write buffer: the batches that are appended, but not written yet.
     pub(in crate::storage) buffer: Vec<u8>,
     pub(in crate::storage) open_batch: Option<OpenBatch>,
-    /// The index entries of those batches.
+    /// The index entries of the batches in the write buffer.
     unwritten: IndexBuilder,
-    /// As in [`Extent`], with the write buffer.
+    /// The largest timestamp of the first batch, written or not. `segment.ms` counts from it.
     pub(in crate::storage) first_timestamp: Option<i64>,
     /// The broker's clock at the last append.
     pub(in crate::storage) last_append_ms: i64,
-    /// The time of the roll that created it, or a later one if it was reopened.
+    /// The time of the roll that created the segment. A restart loses that time, so recovery uses
+    /// the time of the last append instead.
     pub(in crate::storage) created_ms: i64,
-    /// The next append must roll, because nothing may follow damage or a gap in an index.
+    /// Forces a roll at the next append. It is set if the segment has damage, lacks offsets at its
+    /// end, or has an incomplete index: new batches must not follow any of those.
     pub(in crate::storage) must_roll: bool,
-    /// It is sealed before it would exceed this many bytes.
+    /// The log rolls before the segment would exceed this many bytes.
     pub(in crate::storage) size_limit: u64,
-    /// The position up to which writeback was requested.
+    /// The kernel was asked to start writing the bytes before this position to the disk.
     pub(in crate::storage) writeback_from: u64,
 }
 
@@ -99,8 +115,8 @@ impl<F: Fs> Active<F> {
         }
     }
 
-    /// Creates the three files of a new segment. Stale files of that name, from a segment that could
-    /// not be removed, are emptied.
+    /// Creates the three files of a new segment. If a segment with this base offset could not be
+    /// removed earlier, its files still exist, and are emptied.
     pub(in crate::storage) fn create(
         files: &Rc<OpenFiles<F>>,
         dir: &Path,
@@ -116,7 +132,7 @@ impl<F: Fs> Active<F> {
         Self::open(files, dir, base, log, config, extent, layout, now_ms)
     }
 
-    /// Opens the `.log` file, for [`Active::open`].
+    /// Opens the `.log` file, which [`Active::open`] takes as an argument.
     pub(in crate::storage) fn open_log(
         files: &Rc<OpenFiles<F>>,
         dir: &Path,
@@ -127,7 +143,8 @@ impl<F: Fs> Active<F> {
         SegmentFile::open(files, &path, mode, Content::Log)
     }
 
-    /// Opens the indexes of a `.log` file whose extent is known.
+    /// Makes an open `.log` file the active segment, and opens its indexes. `extent` says how much
+    /// of each file is valid.
     #[expect(
         clippy::too_many_arguments,
         reason = "the parts of a segment, each of its own type"
@@ -142,7 +159,8 @@ impl<F: Fs> Active<F> {
         layout: Layout,
         last_append_ms: i64,
     ) -> io::Result<Self> {
-        let (capacity, path) = (config.segment_index_bytes, |it| segment_file(dir, base, it));
+        let capacity = config.segment_index_bytes;
+        let path = |suffix| segment_file(dir, base, suffix);
         let mut active = Self {
             index: SparseIndex::open_active(files, &path("index"), extent.offset_rows, capacity)?,
             time: SparseIndex::open_active(files, &path("timeindex"), extent.time_rows, capacity)?,
@@ -155,13 +173,13 @@ impl<F: Fs> Active<F> {
         Ok(active)
     }
 
-    /// Its size with the write buffer, which is also the position of the next batch.
+    /// The segment's size including the write buffer, which is also the position of the next batch.
     #[inline]
     pub(in crate::storage) fn size(&self) -> u64 {
         self.written.bytes + self.buffer.len() as u64
     }
 
-    /// The largest timestamp, with the write buffer.
+    /// The largest timestamp of all batches, written or not.
     pub(in crate::storage) fn max_timestamp(&self) -> Option<i64> {
         self.unwritten.max_timestamp.map(|max| max.timestamp)
     }
@@ -171,11 +189,13 @@ impl<F: Fs> Active<F> {
         self.unwritten.last_time_entry
     }
 
+    /// Whether [`Active::write`] has anything to write.
     pub(in crate::storage) fn has_unwritten(&self) -> bool {
         !self.buffer.is_empty() || !self.unwritten.time_entries.is_empty()
     }
 
-    /// Indexes a batch that was put into the write buffer at this position of the segment.
+    /// Adds the index entries, if any are due, for a batch that was just put into the write buffer.
+    /// `position` counts from the start of the segment, and `interval` is `index.interval.bytes`.
     pub(in crate::storage) fn index_batch(
         &mut self,
         position: u64,
@@ -186,47 +206,53 @@ impl<F: Fs> Active<F> {
         if position == 0 {
             self.first_timestamp = Some(max_timestamp);
         }
-        // The rules for rolls keep both within 31 bits.
-        let batch = OffsetRow {
+        // Both values fit into 31 bits, because the log rolls before either would not.
+        let entry = OffsetRow {
             relative: u32::try_from(last_offset - self.base).unwrap_or(u32::MAX),
             position: u32::try_from(position).unwrap_or(u32::MAX),
         };
-        self.unwritten.add(batch, max_timestamp, interval);
+        self.unwritten.add(entry, max_timestamp, interval);
     }
 
-    /// The position from which a batch gets the next index entry; `None` before the first entry.
+    /// The next batch that begins at or after this position gets an offset index entry. `None` if
+    /// the index is empty, so that any batch gets one.
     #[inline]
     pub(in crate::storage) fn next_indexed_position(&self, interval: u32) -> Option<u64> {
         let last = self.unwritten.last_offset_entry?;
         Some(u64::from(last.position) + u64::from(interval).max(1))
     }
 
-    /// Whether a batch with this last offset, timestamp and size needs a new segment.
+    /// Whether the log must roll before it appends a batch with this last offset, timestamp and
+    /// size.
     pub(in crate::storage) fn must_roll_for(
         &self,
-        offset: i64,
+        last_offset: i64,
         timestamp: i64,
         bytes: u32,
         config: &LogConfig,
     ) -> bool {
-        let is_beyond_index = i32::try_from(offset - self.base).is_err();
+        // An index entry stores the offset relative to the base offset, in 31 bits.
+        let overflows_index = i32::try_from(last_offset - self.base).is_err();
         if self.size() == 0 {
-            return offset != self.base && (self.must_roll || is_beyond_index);
+            // An empty segment takes a batch of any size or age. It is never replaced by a segment
+            // with the same base offset, which would have the same files.
+            return last_offset != self.base && (self.must_roll || overflows_index);
         }
         let is_old = |first: i64| timestamp.saturating_sub(first) >= config.segment_ms_in_force();
         self.is_full(config)
             || self.size() + u64::from(bytes) > self.size_limit
             || self.first_timestamp.is_some_and(is_old)
-            || is_beyond_index
+            || overflows_index
     }
 
-    /// Whether any further batch needs a new segment.
+    /// Whether the log must roll before the next batch, whatever its size and timestamp are.
     #[inline]
     pub(in crate::storage) fn is_full(&self, config: &LogConfig) -> bool {
         self.must_roll || !self.has_index_room(0) || self.layout != config.record_version
     }
 
-    /// Whether more than `entries` fit into both indexes, apart from the time entry of a seal.
+    /// Whether each index has room for its unwritten entries, `entries` further ones, and still one
+    /// more. The time index also reserves the final entry that [`Active::seal`] adds.
     #[inline]
     pub(in crate::storage) fn has_index_room(&self, entries: usize) -> bool {
         self.unwritten.offset_entries.len().saturating_add(entries) < self.index.room()
@@ -236,8 +262,9 @@ impl<F: Fs> Active<F> {
     /// Writes the batches that the caller has taken from the write buffer, and then their index
     /// entries. After an error, call [`Active::revert`].
     pub(in crate::storage) fn write(&mut self, batches: &[u8]) -> io::Result<()> {
-        // If an index fails, `revert` needs the file open to truncate it. If it cannot be opened
-        // here, there is nothing to truncate.
+        // Files may be closed to save descriptors, so keep the `.log` file open: if writing an
+        // index fails, `revert` must truncate the batches. If the file cannot be opened here,
+        // nothing was written, and there is nothing to truncate.
         let _log = self.log.get()?;
         self.log.write_all_at(batches, self.written.bytes)?;
         self.write_indexes()?;
@@ -245,6 +272,7 @@ impl<F: Fs> Active<F> {
         Ok(())
     }
 
+    /// Writes the unwritten index entries. They count only once both files are written.
     fn write_indexes(&mut self) -> io::Result<()> {
         let (unwritten, written) = (&mut self.unwritten, &mut self.written);
         self.index.write(&unwritten.offset_entries)?;
@@ -256,7 +284,8 @@ impl<F: Fs> Active<F> {
         Ok(())
     }
 
-    /// Completes the time index, and truncates both indexes to their entries. The write buffer is empty.
+    /// Adds a time index entry for the largest timestamp, and removes the preallocated space from
+    /// both index files. The write buffer must be empty.
     pub(in crate::storage) fn trim(&mut self) -> io::Result<()> {
         self.unwritten.add_time_entry();
         self.write_indexes()?;
@@ -264,7 +293,7 @@ impl<F: Fs> Active<F> {
         self.time.trim()
     }
 
-    /// [`Self::trim`] for a roll. Returns the checksum of the complete time index.
+    /// Completes and trims the indexes for a roll. Returns the checksum of the complete time index.
     pub(in crate::storage) fn seal(&mut self) -> io::Result<u32> {
         self.unwritten.add_time_entry();
         self.write(&[])?;
@@ -272,8 +301,8 @@ impl<F: Fs> Active<F> {
         self.trim().map(|()| checksum)
     }
 
-    /// Opens any of the three files that was closed to save descriptors, for work that cannot stop
-    /// halfway. They stay open as long as the result lives.
+    /// Keeps the three files open as long as the result lives, and reopens any that was closed to
+    /// save descriptors. It is for work that must not fail halfway for lack of a descriptor.
     pub(in crate::storage) fn hold_open(&self) -> io::Result<[Rc<F::File>; 3]> {
         Ok([
             self.log.get()?,
@@ -282,17 +311,19 @@ impl<F: Fs> Active<F> {
         ])
     }
 
-    /// Returns to the last successful write, and truncates what a failed one may have left.
+    /// Returns to the last successful write: truncates what a failed write may have left in the
+    /// three files.
     pub(in crate::storage) fn revert(&mut self) -> io::Result<()> {
         let log = self.log.get_open();
-        // If an index has no room for more entries after this, the next append rolls.
+        // Errors of the indexes are ignored. If one leaves an index without room for more entries,
+        // the next append rolls.
         if !self.unwritten.offset_entries.is_empty() {
             let _ = self.index.discard_uncommitted();
         }
         if !self.unwritten.time_entries.is_empty() {
             let _ = self.time.discard_uncommitted();
         }
-        self.match_indexes();
+        self.keep_indexes_paired();
         if let Some(log) = log
             && log.len()? > self.written.bytes
         {
@@ -310,21 +341,23 @@ impl<F: Fs> Active<F> {
         config: &LogConfig,
     ) -> io::Result<()> {
         self.written = extent;
-        let cut = self.log.get().and_then(|_log| self.revert());
-        let counts = (extent.offset_rows, extent.time_rows);
+        // `revert` truncates the `.log` file only if that is open, so `_log` holds it open.
+        let truncated = self.log.get().and_then(|_log| self.revert());
         self.writeback_from = self.writeback_from.min(extent.bytes);
-        cut.and(self.activate_indexes(counts, config))
+        let activated = self.activate_indexes((extent.offset_rows, extent.time_rows), config);
+        truncated.and(activated)
     }
 
-    /// Has lookups scan until [`Active::map_indexes`]. Nothing may wait to be written.
+    /// Unmaps both indexes, so that their files can be rewritten. Lookups scan the `.log` file
+    /// until [`Active::map_indexes`] is called. The write buffer must be empty.
     pub(in crate::storage) fn unmap_indexes(&mut self) {
         self.index.unmap();
         self.time.unmap();
         self.continue_from_written();
     }
 
-    /// Maps the indexes again, after their files were rebuilt with so many offset and time entries,
-    /// or with fewer if that failed.
+    /// Maps the indexes again after a rebuild. `counts` has the numbers of valid entries in the
+    /// offset index and in the time index, which may be incomplete if the rebuild failed.
     pub(in crate::storage) fn map_indexes(
         &mut self,
         counts: (usize, usize),
@@ -336,6 +369,7 @@ impl<F: Fs> Active<F> {
         mapped
     }
 
+    /// Preallocates and maps both index files for appends, keeping the given numbers of entries.
     fn activate_indexes(
         &mut self,
         (offset_entries, time_entries): (usize, usize),
@@ -344,13 +378,16 @@ impl<F: Fs> Active<F> {
         let capacity = config.segment_index_bytes;
         let offsets = self.index.activate(offset_entries, capacity);
         let times = self.time.activate(time_entries, capacity);
-        self.match_indexes();
+        self.keep_indexes_paired();
         offsets.and(times)
     }
 
-    /// Gives up both indexes if only one could be mapped. A lookup by time relies on both: it expects
-    /// anything later than the last time entry after the last offset entry.
-    fn match_indexes(&mut self) {
+    /// Stops using both indexes if only one has entries, as when the other could not be mapped.
+    ///
+    /// A lookup by time needs them as a pair. If the wanted time is above the last time index
+    /// entry, it scans only from the last offset index entry on. Without the time index, it would
+    /// miss the earlier records.
+    fn keep_indexes_paired(&mut self) {
         if self.index.last().is_some() != self.time.last().is_some() {
             self.unmap_indexes();
             self.must_roll = true;

@@ -1,7 +1,13 @@
-//! Decides which batches get index entries: for appends, recovery, compaction and repair.
+//! Decides which batches get index entries. Appends, recovery, compaction and repair all use this
+//! builder, so they index a segment by the same rules:
 //!
-//! The first batch gets an offset entry, and so does each that begins `index.interval.bytes` or more
-//! after the last entry. A time entry is added with it if the largest timestamp has grown.
+//! - The first batch gets an offset index entry. So does each batch that begins
+//!   `index.interval.bytes` or more after the last indexed one.
+//! - With each offset index entry, the time index gets an entry too, if the segment's largest
+//!   timestamp has grown since the last one.
+//!
+//! With an interval of 4096 and batches of 3000 bytes, the batches at the positions 0, 6000 and
+//! 12000 are indexed. Entries store a batch's last offset, relative to the segment's base offset.
 
 use super::offset_index::OffsetRow;
 use super::sparse_index::Row;
@@ -13,12 +19,13 @@ use crate::format::EntryHead;
 pub(in crate::storage) struct IndexBuilder {
     pub(in crate::storage) offset_entries: Vec<OffsetRow>,
     pub(in crate::storage) time_entries: Vec<TimeRow>,
-    /// The last entries, which may have been written already.
+    /// The last entry of each index, whether it is still in the lists above or already written.
     pub(super) last_offset_entry: Option<OffsetRow>,
     pub(super) last_time_entry: Option<TimeRow>,
-    /// The largest timestamp so far, and the record that has it.
+    /// The largest timestamp so far, with the last offset of the batch that has it.
     pub(in crate::storage) max_timestamp: Option<TimeRow>,
-    /// See [`Self::keep_times`]. The last one comes first.
+    /// During recovery, the entries of the old time index whose batches are yet to come. They are
+    /// in reverse order, so that the next one can be popped. See [`Self::keep_old_time_entries`].
     old_time_entries: Vec<TimeRow>,
 }
 
@@ -33,54 +40,57 @@ impl IndexBuilder {
         }
     }
 
-    /// Adds a batch that is appended, given as the offset entry that it would get.
+    /// Adds a batch that is being appended. `entry` has its relative last offset and its position,
+    /// and goes into the offset index if an entry is due.
     #[inline]
-    pub(super) fn add(&mut self, batch: OffsetRow, timestamp: i64, interval: u32) {
-        self.add_timestamp(batch.relative, timestamp);
-        self.index_if_due(batch, interval);
+    pub(super) fn add(&mut self, entry: OffsetRow, max_timestamp: i64, interval: u32) {
+        self.add_timestamp(entry.relative, max_timestamp);
+        self.index_if_due(entry, interval);
     }
 
-    /// Adds a batch that was read from segment `base`. If it `is_kept`, it gets an entry however near
-    /// the last one is. A scan may begin at the last entry, whose batch gets no second one.
+    /// Adds an existing batch of the segment with the base offset `base`, given by its position and
+    /// header.
+    ///
+    /// With `force_entry`, the batch is indexed however near the last indexed one is. Callers use
+    /// that for a batch after damage, which a scan may only find through the index.
     pub(in crate::storage) fn add_stored(
         &mut self,
         base: i64,
         position: u64,
         head: &EntryHead,
         interval: u32,
-        is_kept: bool,
+        force_entry: bool,
     ) {
-        let Some(batch) = OffsetRow::of(base, position, head) else {
+        let Some(entry) = OffsetRow::of(base, position, head) else {
+            // The offset or the position is too large for an index entry.
             return;
         };
-        self.add_timestamp(batch.relative, head.max_timestamp);
-        let is_reached = |old: &mut TimeRow| old.relative <= batch.relative;
-        while let Some(old) = self.old_time_entries.pop_if(is_reached) {
-            if self.max_timestamp == Some(old) {
-                self.add_time_entry();
-            }
-        }
+        self.add_timestamp(entry.relative, head.max_timestamp);
+        self.add_old_time_entries_up_to(entry.relative);
+        // Recovery starts its scan at the last indexed batch, which must not be indexed twice.
         let follows =
-            |last: OffsetRow| batch.relative > last.relative && batch.position > last.position;
+            |last: OffsetRow| entry.relative > last.relative && entry.position > last.position;
         if self.last_offset_entry.is_none_or(follows) {
-            self.index_if_due(batch, if is_kept { 0 } else { interval });
+            self.index_if_due(entry, if force_entry { 0 } else { interval });
         }
     }
 
+    /// Adds `entry` to the offset index if it is the first, or `interval` bytes after the last.
     #[inline]
-    fn index_if_due(&mut self, batch: OffsetRow, interval: u32) {
-        // An entry beyond the batch is damaged, and must not stop the indexing.
+    fn index_if_due(&mut self, entry: OffsetRow, interval: u32) {
+        // The distance is also `None` if the last entry points beyond this batch. That entry is
+        // damaged, and must not keep later batches from being indexed.
         let distance = self
             .last_offset_entry
-            .and_then(|last| batch.position.checked_sub(last.position));
+            .and_then(|last| entry.position.checked_sub(last.position));
         if distance.is_none_or(|distance| distance >= interval.max(1)) {
-            self.offset_entries.push(batch);
-            self.last_offset_entry = Some(batch);
+            self.offset_entries.push(entry);
+            self.last_offset_entry = Some(entry);
             self.add_time_entry();
         }
     }
 
-    /// Adds only the timestamp of a batch.
+    /// Updates the largest timestamp with that of a batch, without adding an index entry.
     #[inline]
     pub(in crate::storage) fn add_timestamp(&mut self, relative: u32, timestamp: i64) {
         if self
@@ -94,8 +104,9 @@ impl IndexBuilder {
         }
     }
 
-    /// Gives the largest timestamp an entry, unless it has one. A sealed segment ends with such an
-    /// entry, and so does the active one after an orderly stop.
+    /// Adds a time index entry for the largest timestamp so far, unless it has one. The time index
+    /// of a sealed segment ends with such an entry, and so does that of the active segment after a
+    /// clean shutdown.
     pub(in crate::storage) fn add_time_entry(&mut self) {
         if let Some(max) = self.max_timestamp
             && self
@@ -107,9 +118,18 @@ impl IndexBuilder {
         }
     }
 
-    /// Keeps these entries of an old time index, as far as they rise and the coming batches confirm
-    /// them. An orderly stop leaves one that no offset entry accompanies.
-    pub(in crate::storage) fn keep_times(&mut self, entries: impl Iterator<Item = TimeRow>) {
+    /// Lets recovery keep the entries of the old time index that are still correct.
+    ///
+    /// A clean shutdown adds a time index entry even though no offset index entry is due. The usual
+    /// rules would not create that entry again, so recovery after a later crash would rewrite a
+    /// correct index and report it as changed.
+    ///
+    /// The old entries are taken up to the first that is out of order. Each is added again when the
+    /// scan reaches its batch, if that batch confirms it.
+    pub(in crate::storage) fn keep_old_time_entries(
+        &mut self,
+        entries: impl Iterator<Item = TimeRow>,
+    ) {
         for entry in entries {
             let last = self.old_time_entries.last();
             if last.is_some_and(|last| !Row::may_follow(&entry, last)) {
@@ -118,6 +138,17 @@ impl IndexBuilder {
             self.old_time_entries.push(entry);
         }
         self.old_time_entries.reverse();
+    }
+
+    /// Goes through the old time index entries up to this relative offset. Adds the one that names
+    /// the largest timestamp so far, if there is one, and drops the others as wrong.
+    fn add_old_time_entries_up_to(&mut self, relative: u32) {
+        let is_reached = |old: &mut TimeRow| old.relative <= relative;
+        while let Some(old) = self.old_time_entries.pop_if(is_reached) {
+            if self.max_timestamp == Some(old) {
+                self.add_time_entry();
+            }
+        }
     }
 }
 
