@@ -1,10 +1,22 @@
-//! Carries out a plan: damaged bytes go to `.damaged` files, and intact entries to a new segment.
+//! Carries out the plan of a repair, so that a crash at any step loses nothing.
+//!
+//! A damaged segment is never changed in place. It is replaced in these steps:
+//!
+//! 1. Each damaged range is copied to a `.damaged` file, where the operator can inspect it. The
+//!    code calls that *quarantine*.
+//! 2. The intact batches are written to a new segment, whose files end in `.cleaned`.
+//! 3. Once those files are durable, a *manifest* (`<base>.replace`) is written. From then on,
+//!    startup would complete the replacement after a crash.
+//! 4. The new files are renamed over the old ones.
+//!
+//! The new segment also gets the lost transaction markers whose outcome could be proved. The
+//! batches of a transaction whose outcome is unknown (*in doubt*) are quarantined too.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::format::Layout;
 use crate::format::batch::{BatchHead, entry_head};
+use crate::format::{EntryHead, Layout};
 use crate::fs::{File, Fs, OpenMode, free_name};
 
 use super::{INTERVAL_BYTES, PartitionPlan, SegmentPlan};
@@ -31,25 +43,30 @@ pub fn apply<F: Fs>(
     plan: &PartitionPlan,
 ) -> Result<Vec<PathBuf>, Error> {
     let fs = &context.fs;
+    // A log that has lost its end may have lost its whole directory.
     if plan.goes_on_at.is_some() {
         make_directory(fs, dir)?;
     }
-    // This comes first, because replacing a segment creates a manifest with the same name.
+    // Damaged manifests go first, because replacing a segment creates a manifest with the same
+    // name.
     let mut quarantined = quarantine_manifests(fs, dir, &plan.strange)?;
     if plan.has_bad_producers {
         remove_if_there(fs, &dir.join(PRODUCERS))?;
     }
     let mut cleaned = Cleaned::read(fs, dir);
-    if plan.makes_gaps() && (cleaned.accept_losses() || !cleaned.is_there()) {
-        // With this file, readers skip gaps. It must be durable before the first gap is, or an
+    if plan.makes_gaps() {
+        // Readers skip a gap if the file `cleaned` says that the log was compacted or repaired, and
+        // does not mark the gap as a loss. The file must be durable before the first gap is, or an
         // interrupted repair would leave a log that cannot be read past that gap.
-        cleaned.write(&context.checkpoints, dir)?;
+        let had_losses = cleaned.accept_losses();
+        let already_allows_gaps = cleaned.is_there();
+        if had_losses || !already_allows_gaps {
+            cleaned.write(&context.checkpoints, dir)?;
+        }
     }
     for segment in &plan.segments {
-        if !segment.damaged.is_empty()
-            || !segment.in_doubt.is_empty()
-            || segment.losses.iter().any(|loss| loss.restore.is_some())
-        {
+        let restores_marker = segment.losses.iter().any(|loss| loss.restore.is_some());
+        if !segment.damaged.is_empty() || !segment.in_doubt.is_empty() || restores_marker {
             quarantined.extend(replace_segment(fs, dir, segment)?);
         } else if segment.indexes_are_wrong {
             let path = segment_file(dir, segment.base, "log");
@@ -59,6 +76,7 @@ pub fn apply<F: Fs>(
     if plan.segments.iter().any(SegmentPlan::affects_transactions) {
         reset_txn_indexes(fs, dir)?;
     }
+    // An empty segment makes the log continue after the offsets that it has lost at its end.
     if let Some(base) = plan.goes_on_at {
         let path = segment_file(dir, base, "log");
         fs.open(&path, OpenMode::CreateOrKeep)
@@ -68,7 +86,7 @@ pub fn apply<F: Fs>(
     Ok(quarantined)
 }
 
-/// Replaces a segment by one with its intact entries. Returns the new `.damaged` files.
+/// Replaces a segment by one with its intact batches. Returns the new `.damaged` files.
 fn replace_segment<F: Fs>(
     fs: &F,
     dir: &Path,
@@ -76,8 +94,9 @@ fn replace_segment<F: Fs>(
 ) -> Result<Vec<PathBuf>, Error> {
     let mut quarantined = Vec::new();
     if let Err(error) = prepare_replacement(fs, dir, segment, &mut quarantined) {
-        // The segment keeps its bytes, and the next repair copies them again. The manifest must go
-        // before the copies, because startup would otherwise complete the replacement.
+        // Undo the preparation. The old segment still has all its bytes, and the next repair copies
+        // them again. The manifest is removed before the `.damaged` files, because startup would
+        // otherwise complete the replacement without them.
         replace::withdraw(fs, dir, segment.base)?;
         for copy in quarantined {
             remove_if_there(fs, &copy)?;
@@ -91,8 +110,8 @@ fn replace_segment<F: Fs>(
     Ok(quarantined)
 }
 
-/// Makes the copies of the damage and the new segment durable, and then writes the manifest that
-/// commits the replacement.
+/// Writes and syncs the `.damaged` files and the new segment, and then writes the manifest that
+/// commits the replacement. Adds each `.damaged` file to `quarantined`, even if it then fails.
 fn prepare_replacement<F: Fs>(
     fs: &F,
     dir: &Path,
@@ -102,14 +121,14 @@ fn prepare_replacement<F: Fs>(
     let path = |suffix| segment_file(dir, segment.base, suffix);
     copy_damage(fs, dir, segment, quarantined)
         .map_err(Error::io("move damage aside", &path("log")))?;
-    let rows = write_intact(fs, dir, segment, quarantined)
+    let indexes = write_intact(fs, dir, segment, quarantined)
         .map_err(Error::io("write", &path("log.cleaned")))?;
-    make_durable(fs, dir, segment.base, &rows)?;
+    make_durable(fs, dir, segment.base, &indexes)?;
     replace::announce(fs, dir, &[(segment.base, segment.size)])
 }
 
-/// Makes the next startup rebuild the transaction indexes from the log. The empty files tell it
-/// that there are transactions.
+/// Makes the next startup rebuild the transaction indexes from the log, by removing the producer
+/// snapshot and emptying the indexes. The empty files stay, to show that the log has transactions.
 fn reset_txn_indexes<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
     remove_if_there(fs, &dir.join(PRODUCERS))?;
     let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
@@ -162,7 +181,8 @@ fn copy_damage<F: Fs>(
         let (path, file) = create_beside(fs, dir, segment.base, "damaged")?;
         quarantined.push(path);
         let bytes = range.position..range.next_position;
-        if copy(&log, &file, bytes.clone())? < bytes.end - bytes.start {
+        let copied_bytes = copy(&log, &file, bytes.clone())?;
+        if copied_bytes < bytes.end - bytes.start {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         file.sync_data()?;
@@ -170,8 +190,10 @@ fn copy_damage<F: Fs>(
     fs.sync_dir(dir)
 }
 
-/// Writes the intact entries and the restored markers to `.log.cleaned`, and returns their index
-/// entries. The batches of transactions in doubt go to one `.damaged` file instead.
+/// Writes the new segment's `.log.cleaned` file: the intact batches, and the restored transaction
+/// markers in their places. Returns the entries for its indexes.
+///
+/// The batches of transactions in doubt go to one `.damaged` file instead.
 fn write_intact<F: Fs>(
     fs: &F,
     dir: &Path,
@@ -179,63 +201,69 @@ fn write_intact<F: Fs>(
     quarantined: &mut Vec<PathBuf>,
 ) -> io::Result<IndexBuilder> {
     let base = segment.base;
-    let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+    let index = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
     let mut output = Output::create(fs, &segment_file(dir, base, "log.cleaned"), base)?;
     let mut window = Window::new(&log, segment.size, SCAN_CHUNK_BYTES, Vec::new());
+    // Writes the restored markers below an offset that are not written yet.
     let mut losses = segment.losses.iter().peekable();
     let mut restore_markers_below = |end: i64, output: &mut Output<F>| {
         while let Some(loss) = losses.next_if(|loss| loss.offset < end) {
             if let Some(marker) = loss.marker()
                 && let Ok(head) = entry_head(&marker)
             {
-                output.note(0, &head, INTERVAL_BYTES);
-                output.push(&marker)?;
+                append(output, &head, &marker)?;
             }
         }
         io::Result::Ok(())
     };
-    // A walk accepts an undecodable batch, but the plan lists it.
-    let is_damaged = |at| {
+    // A walk returns a batch with a valid checksum even if its records cannot be decoded. The plan
+    // lists such a batch as damaged, so it is left out.
+    let is_damaged = |position| {
         segment
             .damaged
-            .binary_search_by_key(&at, |bad| bad.position)
+            .binary_search_by_key(&position, |bad| bad.position)
             .is_ok()
     };
-    let mut in_doubt = None;
+    let mut in_doubt_file = None;
     if !segment.in_doubt.is_empty() {
         let (path, file) = create_beside(fs, dir, base, "damaged")?;
         quarantined.push(path);
-        in_doubt = Some(file);
+        in_doubt_file = Some(file);
     }
-    if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &rows)? {
+    if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &index)? {
         let mut walk = Walk::new(bounds, 0, base);
-        while let Some((position, head)) = walk.next_entry(&mut window, &rows)? {
+        while let Some((position, head)) = walk.next_entry(&mut window, &index)? {
             if is_damaged(position) {
                 continue;
             }
             restore_markers_below(head.first_offset, &mut output)?;
-            let entry = window.entry(position, &head)?;
-            if let Some(file) = &in_doubt
+            let bytes = window.entry(position, &head)?;
+            if let Some(file) = &in_doubt_file
                 && bounds.layout == Layout::V3
-                && let Ok(batch) = BatchHead::parse(entry)
+                && let Ok(batch) = BatchHead::parse(bytes)
                 && segment.in_doubt.iter().any(|doubt| doubt.includes(&batch))
             {
-                file.write_all_at(entry, file.len()?)?;
+                file.write_all_at(bytes, file.len()?)?;
             } else {
-                output.note(0, &head, INTERVAL_BYTES);
-                output.push(entry)?;
+                append(&mut output, &head, bytes)?;
             }
         }
     }
-    if let Some(file) = in_doubt {
+    if let Some(file) = in_doubt_file {
         file.sync_data()?;
         fs.sync_dir(dir)?;
     }
     restore_markers_below(i64::MAX, &mut output)?;
     output.write()?;
-    // Failed writes are reported on this handle.
+    // Sync through the handle that wrote the file: the kernel reports failed writes on that one.
     output.log.sync_data()?;
     output.rows.add_time_entry();
     Ok(output.rows)
+}
+
+/// Appends a batch to the new segment, and indexes it if an index entry is due.
+fn append<F: Fs>(output: &mut Output<F>, head: &EntryHead, batch: &[u8]) -> io::Result<()> {
+    output.note(0, head, INTERVAL_BYTES);
+    output.push(batch)
 }

@@ -1,13 +1,16 @@
-//! `mini-broker repair` for one partition that no broker has open. It removes damage from the log,
-//! so that readers skip those offsets instead of getting an error.
+//! `mini-broker repair` for one partition that no broker has open.
 //!
-//! 1. `plan.rs` reads the partition and returns a [`PartitionPlan`]. It has `segment.rs` scan each
-//!    segment.
+//! A read that meets damage gets an error. A repair takes the damaged bytes out of the log, so that
+//! readers skip the lost offsets instead. It has two steps:
+//!
+//! 1. `plan.rs` reads the partition, changes nothing, and returns a [`PartitionPlan`]. It uses
+//!    `segment.rs` to scan each segment.
 //! 2. `apply.rs` carries the plan out.
 //!
-//! No byte is lost. Intact entries go to a new segment, and the rest to `.damaged` files. Only then
-//! does the new segment replace the old one, as in compaction. Indexes are rebuilt.
-//! A `.replace` file announces that step, so that startup can finish it, like Kafka's `.swap` files.
+//! No byte is deleted. The intact batches of a damaged segment are copied to a new segment with new
+//! indexes, and the other bytes to `.damaged` files. Only then does the new segment replace the old
+//! one, as in compaction. A *manifest*, the file `<base>.replace`, is written before that step, so
+//! that startup can finish an interrupted replacement, as with Kafka's `.swap` files.
 //!
 //! The plans are released types, so their fields keep their names, even if one is no longer used.
 
@@ -15,6 +18,7 @@ mod apply;
 mod plan;
 mod segment;
 
+use super::NO_NEXT_SEGMENT;
 use crate::storage::recovery::txn_audit::{InDoubt, Loss};
 use crate::storage::segment::walk::Stretch;
 
@@ -22,7 +26,7 @@ pub use apply::apply;
 pub(crate) use plan::survey;
 pub use plan::{IndexCheck, finish_interrupted, plan};
 
-/// The interval of a rebuilt index.
+/// The `index.interval.bytes` of the indexes that a repair builds.
 const INTERVAL_BYTES: u32 = 4096;
 
 /// What is wrong with a segment.
@@ -30,7 +34,7 @@ const INTERVAL_BYTES: u32 = 4096;
 pub struct SegmentPlan {
     /// Its base offset.
     pub base: i64,
-    /// The next segment's base offset; `i64::MAX` for the last segment.
+    /// The next segment's base offset, or `NO_NEXT_SEGMENT`.
     upper: i64,
     /// The size of its `.log`.
     size: u64,
@@ -38,13 +42,15 @@ pub struct SegmentPlan {
     pub damaged: Vec<Stretch>,
     /// Whether its offset and time indexes must be rebuilt.
     pub indexes_are_wrong: bool,
-    /// Whether it has intact entries at or above `upper`.
+    /// Whether it has intact batches whose offsets belong to the next segment.
     overlaps: bool,
-    /// The offset after its last intact entry.
+    /// The offset after its last intact batch.
     end: i64,
-    /// Transactions that lost records or their marker here, ordered by offset.
+    /// The transactions that lost records or their commit or abort marker in this segment, ordered
+    /// by offset. A marker whose outcome can be proved is written again.
     pub(crate) losses: Vec<Loss>,
-    /// Transactions whose batches here are removed, because their outcome is unknown.
+    /// The transactions whose outcome is unknown because of damage. Their batches are moved out of
+    /// this segment, so that no aborted record can be read as committed.
     pub(crate) in_doubt: Vec<InDoubt>,
     /// Whether the transaction indexes must be rebuilt.
     pub(crate) has_bad_txn_index: bool,
@@ -68,26 +74,31 @@ pub struct PartitionPlan {
     /// The base offsets of two segments whose offsets overlap. Only the operator can tell which one
     /// belongs to the log, so neither is changed.
     pub overlaps: Vec<(i64, i64)>,
-    /// Offsets that are missing after a sealed segment: its base offset, the first missing offset,
-    /// and the next segment's base offset. Readers get an error there until a repair accepts it.
+    /// The offsets that are missing between two segments, each as (base offset of the earlier
+    /// segment, first missing offset, base offset of the later segment). Readers get an error at
+    /// such a gap until a repair accepts the loss.
     pub gaps: Vec<(i64, i64, i64)>,
     /// Always empty: a `.torn` file needs no repair, and lost offsets are in `gaps`.
     pub torn: Vec<(i64, String)>,
-    /// Directories that have the name of one of the broker's files. [`finish_interrupted`] renames
-    /// them, as startup would.
+    /// Directories that are in the way, because they have the name of one of the broker's files.
+    /// [`finish_interrupted`] renames them, as startup would.
     pub directories: Vec<String>,
-    /// A compaction or a repair was interrupted while it replaced segments. Call [`finish_interrupted`], and
-    /// plan again.
+    /// Whether a compaction or a repair was interrupted while it replaced segments. If so, call
+    /// [`finish_interrupted`], and plan again.
     pub is_interrupted: bool,
-    /// The base offset and name of each damaged `.replace` file, if no compaction has left files.
+    /// The base offset and file name of each damaged manifest that can safely be put aside, because
+    /// no files of an unfinished replacement exist. The repair renames it to a `.damaged` file.
     pub strange: Vec<(i64, String)>,
-    /// A damaged `.replace` file next to `.cleaned` or `.deleted` files. Those may be the only copy
-    /// of records, and only the operator can tell which belong to the log. Nothing is changed.
+    /// The name of a damaged manifest that lies next to the `.cleaned` or `.deleted` files of an
+    /// unfinished replacement. Those may be the only copy of some records, and only the operator
+    /// can tell which belong to the log. So the repair changes nothing.
     pub unclear: Option<String>,
-    /// The producer snapshot is damaged. It is removed, and startup rebuilds it from the log.
+    /// Whether the producer snapshot is damaged. The repair removes it, and startup rebuilds it
+    /// from the log.
     pub has_bad_producers: bool,
-    /// The log ends below this offset, which was durable. An empty segment with this base offset
-    /// keeps the lost offsets from being assigned again.
+    /// The offset at which the log must continue, if it has lost durable records at its end. The
+    /// repair creates an empty segment with this base offset, so that the lost offsets are not
+    /// assigned again.
     pub goes_on_at: Option<i64>,
 }
 
@@ -119,17 +130,19 @@ impl PartitionPlan {
             || !self.strange.is_empty()
     }
 
-    /// The end of the log, if damage is removed from its last segment.
+    /// If the repair removes damage from the log's last segment, the offset after that segment's
+    /// last intact batch.
     pub(crate) fn rewritten_end(&self) -> Option<i64> {
         let last = self.segments.last()?;
-        (last.upper == i64::MAX && !last.damaged.is_empty()).then_some(last.end)
+        (last.upper == NO_NEXT_SEGMENT && !last.damaged.is_empty()).then_some(last.end)
     }
 
-    /// Whether the repair leaves gaps in the offsets that readers would otherwise get errors for.
+    /// Whether the repair gives up any offsets, which readers must skip from then on.
     fn makes_gaps(&self) -> bool {
         self.damage().next().is_some() || !self.gaps.is_empty() || self.goes_on_at.is_some()
     }
 
+    /// The damaged ranges of all segments.
     fn damage(&self) -> impl Iterator<Item = &Stretch> {
         self.segments.iter().flat_map(|segment| &segment.damaged)
     }

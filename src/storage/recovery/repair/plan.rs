@@ -1,10 +1,21 @@
-//! Reads a partition and decides what to repair.
+//! Reads a partition that no broker has open, and decides what a repair must do.
+//!
+//! [`plan`] changes nothing, so its result can be shown to the operator first. It looks for:
+//!
+//! 1. unfinished replacements of segments, and a damaged producer snapshot;
+//! 2. damage and wrong indexes in each segment, and gaps and overlaps between segments;
+//! 3. durable offsets that are missing at the end of the log;
+//! 4. transactions that any of those losses have hit.
+//!
+//! Compaction and repair write a *manifest* (`<base>.replace`) before they replace segments. If one
+//! is left over, [`finish_interrupted`] must complete that replacement before a plan is made. It is
+//! the only function here that changes files.
 
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::{PartitionPlan, SegmentPlan};
+use super::{NO_NEXT_SEGMENT, PartitionPlan, SegmentPlan};
 use crate::fs::{DirEntry, Fs, move_directory_aside};
 use crate::storage::Error;
 use crate::storage::data_dir::Cleaned;
@@ -16,19 +27,22 @@ use crate::storage::names::{
 use crate::storage::recovery::is_possible_recovery_point;
 use crate::storage::recovery::txn_audit::{Audit, audit};
 
-/// Whether a segment's indexes disagree with its entries. It gets the path of the `.log` and the
-/// next segment's base offset. `verify` has this check, so the caller supplies it.
+/// Returns true if a segment's indexes disagree with its batches. The arguments are the path of the
+/// `.log` file and the next segment's base offset. The check belongs to the `verify` command, in a
+/// higher layer, so the caller supplies it.
 pub type IndexCheck<'c> = &'c dyn Fn(&Path, Option<i64>) -> io::Result<bool>;
 
-/// Reads all of a partition, and changes nothing. Offsets below `floor`, the recovery point or the
-/// log start offset, were durable. If the topic `is_compacted`, some may be missing anyway.
+/// Reads all of a partition, and returns what is wrong with it. Changes nothing.
+///
+/// `durable_end` is the recovery point or the log start offset: the offsets below it were durable,
+/// so the log must reach it. If the topic `is_compacted`, gaps between segments are normal.
 ///
 /// # Errors
 /// `Io`.
 pub fn plan<F: Fs>(
     fs: &F,
     dir: &Path,
-    floor: i64,
+    durable_end: i64,
     is_compacted: bool,
     are_indexes_wrong: IndexCheck<'_>,
 ) -> Result<PartitionPlan, Error> {
@@ -41,17 +55,20 @@ pub fn plan<F: Fs>(
         .is_some();
     let cleaned = Cleaned::read(fs, dir);
     let logs = log_sizes(&fs.read_dir(dir).map_err(Error::io("read", dir))?);
-    let is_possible = is_possible_recovery_point(floor, logs.keys().next_back().copied());
-    let floor = if is_possible { floor } else { 0 };
+    // As at startup, a checkpoint that is far beyond the last segment is ignored.
+    let is_possible = is_possible_recovery_point(durable_end, logs.keys().next_back().copied());
+    let durable_end = if is_possible { durable_end } else { 0 };
 
-    // The plan holds intact segments too until the end, because a transaction may span them.
-    let uppers = logs.keys().copied().skip(1).chain([i64::MAX]);
+    // Intact segments stay in the plan until the last step, because a transaction that damage has
+    // hit may have batches in them.
+    let uppers = logs.keys().copied().skip(1).chain([NO_NEXT_SEGMENT]);
     for ((&base, &size), upper) in logs.iter().zip(uppers) {
         let path = segment_file(dir, base, "log");
-        let mut segment = SegmentPlan::scan(fs, dir, base..upper, size, floor)
+        let mut segment = SegmentPlan::scan(fs, dir, base..upper, size, durable_end)
             .map_err(Error::io("read", &path))?;
+        // The indexes of a faulty segment are rebuilt anyway.
         if !segment.is_faulty() {
-            let next_base = Some(upper).filter(|upper| *upper < i64::MAX);
+            let next_base = Some(upper).filter(|upper| *upper < NO_NEXT_SEGMENT);
             segment.indexes_are_wrong =
                 are_indexes_wrong(&path, next_base).map_err(Error::io("read", &path))?;
         }
@@ -60,13 +77,16 @@ pub fn plan<F: Fs>(
     let log_end = plan.segments.last().map_or(0, |last| last.end);
     plan.remove_overlapping();
 
-    // The offsets of an undecodable last batch were acknowledged, and are not assigned again.
+    // The log must also continue after any damage whose end offset is known. For example, the
+    // offsets of an undecodable last batch were acknowledged, and must not be assigned again.
     let damage_ends = plan.damage().map(|bad| bad.next_offset);
-    let floor = (damage_ends.filter(|end| *end < i64::MAX)).fold(floor, i64::max);
-    plan.goes_on_at = (log_end < floor).then_some(floor);
+    let known_ends = damage_ends.filter(|end| *end < NO_NEXT_SEGMENT);
+    let min_end_offset = known_ends.fold(durable_end, i64::max);
+    plan.goes_on_at = (log_end < min_end_offset).then_some(min_end_offset);
 
     if plan.overlaps.is_empty() {
-        let found = audit(fs, dir, floor, plan.makes_gaps()).map_err(Error::io("read", dir))?;
+        let found =
+            audit(fs, dir, min_end_offset, plan.makes_gaps()).map_err(Error::io("read", dir))?;
         plan.add_transactions(found);
     }
     plan.segments
@@ -75,9 +95,14 @@ pub fn plan<F: Fs>(
 }
 
 impl PartitionPlan {
+    /// Adds a scanned segment, and any gap or overlap between it and the next. `cleaned` is the
+    /// partition's file of that name, which records compactions, repairs and known gaps.
     fn add_segment(&mut self, segment: SegmentPlan, cleaned: &Cleaned, is_compacted: bool) {
-        // Compaction, an earlier repair and a power cut leave gaps that readers skip.
-        let may_have_gap = is_compacted || cleaned.is_there() || cleaned.is_short(segment.base);
+        // Compaction, an earlier repair and a power cut leave gaps that readers skip. Such a gap
+        // needs no repair, unless startup has recorded that synced records were lost there.
+        let was_compacted_or_repaired = cleaned.is_there();
+        let has_lost_unsynced_end = cleaned.is_short(segment.base);
+        let may_have_gap = is_compacted || was_compacted_or_repaired || has_lost_unsynced_end;
         if !may_have_gap || cleaned.is_lost(segment.base, segment.size) {
             self.gaps.extend(segment.gap_after());
         }
@@ -87,7 +112,7 @@ impl PartitionPlan {
         self.segments.push(segment);
     }
 
-    /// Leaves overlapping segments to the operator.
+    /// Takes overlapping segments out of the plan. Only the operator can tell which is right.
     fn remove_overlapping(&mut self) {
         for (first, second) in &self.overlaps {
             self.segments
@@ -99,15 +124,20 @@ impl PartitionPlan {
     fn add_transactions(&mut self, found: Audit) {
         let (makes_gaps, lost) = (self.makes_gaps(), self.lost_offsets());
         let segments = &mut self.segments;
+        // The place in the list of the segment that holds an offset.
         let number_of =
             |all: &[SegmentPlan], offset| all.partition_point(|segment| segment.upper <= offset);
-        // The gaps of an earlier repair are not reported again.
-        for loss in found.losses.into_iter().filter(|_| makes_gaps) {
-            let number = number_of(segments, loss.offset);
-            if let Some(segment) = segments.get_mut(number) {
-                segment.losses.push(loss);
+        // If this repair gives up no offsets, all losses stem from an earlier repair, and are not
+        // reported again.
+        if makes_gaps {
+            for loss in found.losses {
+                let number = number_of(segments, loss.offset);
+                if let Some(segment) = segments.get_mut(number) {
+                    segment.losses.push(loss);
+                }
             }
         }
+        // A transaction whose outcome is unknown concerns every segment that it spans.
         for doubt in found.in_doubt.into_values() {
             if lost.iter().any(|lost| doubt.is_caused_by(lost)) {
                 let Range { start, end } = doubt.offsets();
@@ -117,6 +147,7 @@ impl PartitionPlan {
                 }
             }
         }
+        // The faults are those of the transaction indexes, by base offset.
         for base in found.faults.into_keys() {
             let number = number_of(segments, base);
             if let Some(segment) = segments.get_mut(number) {
@@ -125,7 +156,8 @@ impl PartitionPlan {
         }
     }
 
-    /// The offsets that this repair gives up. Of a missing end of the log, it lists only the last.
+    /// The offsets that this repair gives up: those of damaged ranges and of gaps. If the end of
+    /// the log is missing, only the last missing offset is listed for it.
     fn lost_offsets(&self) -> Vec<Range<i64>> {
         self.damage()
             .map(|bad| bad.offset..bad.next_offset)
@@ -135,16 +167,19 @@ impl PartitionPlan {
     }
 }
 
-/// The part of a plan that needs no segment to be read.
+/// Makes the part of a plan that needs no segment to be read: it finds manifests, and directories
+/// that are in the way.
 pub(crate) fn survey<F: Fs>(fs: &F, dir: &Path) -> Result<PartitionPlan, Error> {
-    let mut manifests = Manifests::read(fs, dir)?;
+    let manifests = Manifests::read(fs, dir)?;
     let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
+    // Leftovers are the `.cleaned` and `.deleted` files of an unfinished replacement. If a manifest
+    // is damaged ("strange"), nothing says which of them belong to the log.
     let has_leftovers = entries
         .iter()
         .any(|entry| matches!(entry_kind(entry), FileKind::Leftover));
-    if has_leftovers && let Some((_, name)) = manifests.strange.pop() {
+    if has_leftovers && let Some((_, name)) = manifests.strange.last() {
         return Ok(PartitionPlan {
-            unclear: Some(name),
+            unclear: Some(name.clone()),
             ..PartitionPlan::default()
         });
     }
@@ -156,9 +191,10 @@ pub(crate) fn survey<F: Fs>(fs: &F, dir: &Path) -> Result<PartitionPlan, Error> 
     })
 }
 
-/// Does what startup would do first: renames misplaced directories, and completes an interrupted
-/// replacement of segments. Only then is it known which segments the log has. Returns what was done. The caller
-/// holds the data directory's lock.
+/// Does what startup would do first: renames the directories that are in the way, and completes an
+/// interrupted replacement of segments. Only then is it known which segments the log has.
+///
+/// Returns a plan that lists what was done. The caller must hold the data directory's lock.
 ///
 /// # Errors
 /// `Io`.

@@ -1,10 +1,15 @@
-//! Scans one segment for a repair.
+//! Scans one segment, and returns a [`SegmentPlan`] that says what a repair must do to it.
+//!
+//! Unlike startup, this scan reads the whole segment and decodes every record. It finds damaged
+//! ranges, invalid indexes, and *overlaps*: intact batches whose offsets belong to the next
+//! segment. A walk takes those batches for damage, but a repair must not remove them, because the
+//! next segment may be the one that does not belong to the log.
 
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::{INTERVAL_BYTES, SegmentPlan};
+use super::{INTERVAL_BYTES, NO_NEXT_SEGMENT, SegmentPlan};
 use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{Fs, OpenMode};
 use crate::storage::names::segment_file;
@@ -18,16 +23,17 @@ use crate::storage::segment::window::Window;
 use crate::storage::verify::{Depth, Verdict, Verifier};
 
 impl SegmentPlan {
-    /// Reads the segment that may hold `offsets`. The log's offsets below `floor` were durable.
+    /// Reads one segment. `offsets` reach from its base offset to the next segment's, and `size` is
+    /// that of its `.log` file. The log's offsets below `durable_end` were durable.
     pub(super) fn scan<F: Fs>(
         fs: &F,
         dir: &Path,
         offsets: Range<i64>,
         size: u64,
-        floor: i64,
+        durable_end: i64,
     ) -> io::Result<Self> {
         let (base, upper) = (offsets.start, offsets.end);
-        let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+        let index = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
         let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
         let mut window = Window::new(&log, size, SCAN_CHUNK_BYTES, Vec::new());
         let mut plan = Self {
@@ -37,12 +43,18 @@ impl SegmentPlan {
             end: base,
             ..Self::default()
         };
-        let log_end = (upper == i64::MAX).then(|| LogEnd::read(fs, dir, base, floor));
-        let bounds = detect_bounds(&mut window, base, upper, &rows)?;
+        // In the last segment, the walk needs this to check the base offset of the final batch.
+        let is_last = upper == NO_NEXT_SEGMENT;
+        let log_end = if is_last {
+            LogEnd::read(fs, dir, base, durable_end)
+        } else {
+            None
+        };
+        let bounds = detect_bounds(&mut window, base, upper, &index)?;
         match bounds {
-            Some(bounds) => plan.find_damage(&mut window, &rows, bounds, log_end.flatten())?,
+            Some(bounds) => plan.find_damage(&mut window, &index, bounds, log_end)?,
             None if size == 0 => {}
-            // Nothing in the file looks like an entry.
+            // Nothing in the file looks like a batch, so all of it is damaged.
             None => plan.damaged.push(Stretch {
                 position: 0,
                 offset: base,
@@ -51,15 +63,17 @@ impl SegmentPlan {
                 error: DecodeError::Incomplete(LAYOUT_BYTES as u64),
             }),
         }
-        // Kafka leaves the index of a short segment empty, and the broker fills it silently.
-        let may_lack_index = rows.is_empty() && bounds.is_some_and(|it| it.layout == Layout::V3);
-        // The last segment becomes sealed if the log continues at `floor`.
-        let is_sealed = upper < i64::MAX || plan.end < floor;
-        plan.indexes_are_wrong = is_sealed
-            && size > 0
-            && !may_lack_index
-            // The whole log has just been read, so an error comes from an index.
-            && !matches!(SealedFiles::open_checked(fs, &plan.name(dir)), Ok(Some(_)));
+        // A small segment that was copied from Kafka has an empty index. That is no fault, and the
+        // broker fills it silently.
+        let may_lack_index = index.is_empty() && bounds.is_some_and(|it| it.layout == Layout::V3);
+        // Only the indexes of sealed segments are checked here. The last segment becomes sealed if
+        // the repair continues the log with a new segment at `durable_end`.
+        let is_sealed = !is_last || plan.end < durable_end;
+        if is_sealed && size > 0 && !may_lack_index {
+            // The whole `.log` file has just been read, so an error can only come from an index.
+            let opened = SealedFiles::open_checked(fs, &plan.name(dir));
+            plan.indexes_are_wrong = !matches!(opened, Ok(Some(_)));
+        }
         Ok(plan)
     }
 
@@ -68,23 +82,23 @@ impl SegmentPlan {
     fn find_damage(
         &mut self,
         window: &mut Window<'_>,
-        rows: &dyn OffsetRows,
+        index: &dyn OffsetRows,
         bounds: Bounds,
         log_end: Option<LogEnd>,
     ) -> io::Result<()> {
         let mut walk = Walk::new(bounds, 0, self.base).with_log_end(log_end);
         let mut verifier = Verifier::new(bounds.layout, Depth::Records);
         loop {
-            match walk.step(window, rows)? {
+            match walk.step(window, index)? {
                 Step::Entry { position, head } => match verifier.check(window, position, &head)? {
                     Verdict::Record | Verdict::Batch(_) => self.end = head.last_offset + 1,
                     Verdict::Undecodable(bad) => self.damaged.push(bad),
                 },
                 Step::Damage(bad) => {
-                    // Only the end of a segment can overlap the next. Bytes that an intact entry
-                    // follows are a stray write, whatever offsets they have.
-                    if bad.next_position == window.limit() && self.upper < i64::MAX {
-                        self.overlaps = reaches_next_segment(window, rows, bounds, &bad)?;
+                    // Only the end of a segment can overlap the next one. Bytes that an intact
+                    // batch follows are a stray write, whatever offsets they have.
+                    if bad.next_position == window.limit() && self.upper < NO_NEXT_SEGMENT {
+                        self.overlaps = reaches_next_segment(window, index, bounds, &bad)?;
                     }
                     self.damaged.push(bad);
                 }
@@ -93,14 +107,15 @@ impl SegmentPlan {
         }
     }
 
-    /// The offsets between the segment's last intact or damaged entry and the next segment, as an
-    /// element of [`PartitionPlan::gaps`](super::PartitionPlan::gaps).
+    /// The gap between this segment's last batch, intact or damaged, and the next segment, if there
+    /// is one. It is returned as (base offset, first missing offset, next base offset).
     pub(super) fn gap_after(&self) -> Option<(i64, i64, i64)> {
         let damage_end = self.damaged.last().map_or(self.base, |bad| bad.next_offset);
         let end = self.end.max(damage_end);
-        (self.upper < i64::MAX && end < self.upper).then_some((self.base, end, self.upper))
+        (self.upper < NO_NEXT_SEGMENT && end < self.upper).then_some((self.base, end, self.upper))
     }
 
+    /// Describes the segment for opening it or rebuilding its indexes.
     pub(super) fn name<'n>(&self, dir: &'n Path) -> SealedName<'n> {
         SealedName {
             dir,
@@ -112,11 +127,11 @@ impl SegmentPlan {
     }
 }
 
-/// Whether `bad` holds entries that are rejected only because their offsets belong to the next
-/// segment. It walks them again without the upper bound. The offset of a damaged entry is ignored.
+/// Whether the damaged range `bad` holds batches that were rejected only because their offsets
+/// belong to the next segment. To find out, it walks the range again without an upper bound.
 fn reaches_next_segment(
     window: &mut Window<'_>,
-    rows: &dyn OffsetRows,
+    index: &dyn OffsetRows,
     bounds: Bounds,
     bad: &Stretch,
 ) -> io::Result<bool> {
@@ -125,10 +140,11 @@ fn reaches_next_segment(
     let mut follows_intact = true;
     loop {
         let expected = walk.expected();
-        match walk.step(window, rows)? {
+        match walk.step(window, index)? {
             Step::Entry { head, .. } => {
                 let is_offset_credible = match bounds.layout {
-                    // No checksum covers the offset, so it must continue an intact entry's.
+                    // In these formats no checksum covers the offset, so damage may have raised it.
+                    // It is believed only if it directly continues the offsets of an intact batch.
                     Layout::V1 | Layout::V3 => follows_intact && head.first_offset == expected,
                     Layout::V2 => true,
                 };
