@@ -339,7 +339,7 @@ impl<F: Fs> Log<F> {
             return Ok(Retirement::Waiting);
         }
         // After a crash the start must find the next segment, or it would begin an empty log.
-        if !self.has_durable_names() || !self.has_stored_producers(facts.next_base) {
+        if !self.poll_directory_sync() || !self.has_stored_producers(facts.next_base) {
             let is_begun = self.is_syncing() || self.producer_state().is_storing();
             return Ok(if is_begun {
                 Retirement::Waiting

@@ -185,7 +185,7 @@ impl<F: Fs> Log<F> {
                 Ok(())
             });
         if result.is_err() {
-            self.go_back(&savepoint, now_ms);
+            self.restore_savepoint(&savepoint, now_ms);
         } else if self.segments.active.base != savepoint.base {
             self.after_rolls();
         }

@@ -1,5 +1,8 @@
-//! Closes a log at an orderly stop. It has two steps, so that one sync of the file system between
-//! them can serve all logs.
+//! Closes a log when the broker shuts down cleanly, so that the next startup needs no recovery.
+//!
+//! Syncing thousands of logs one by one would be slow. Closing therefore has two steps: the broker
+//! calls [`Log::begin_close`] on every log, may then sync the whole file system once, and calls
+//! [`Log::end_close`] on every log.
 
 use super::Log;
 use super::index_syncs::sync_indexes;
@@ -8,10 +11,11 @@ use crate::storage::Error;
 use crate::storage::names::segment_file;
 
 impl<F: Fs> Log<F> {
-    /// Writes the buffer, and trims the indexes.
+    /// Writes the buffered records, and truncates the preallocated indexes of the active segment to
+    /// their entries. Both steps of closing do nothing for a log that may not change its files.
     ///
     /// # Errors
-    /// What failed first; the stop is then not clean.
+    /// The first operation that failed. The shutdown does not count as clean then.
     pub fn begin_close(&mut self) -> Result<(), Error> {
         if !self.health.may_change_files() {
             return Ok(());
@@ -20,34 +24,44 @@ impl<F: Fs> Log<F> {
         if !self.health.takes_appends() {
             return Err(Error::ReadOnly);
         }
+        // Background tasks may still be creating or renaming files in the log's directory.
         self.wait_for_names()?;
         let active = &mut self.segments.active;
         let path = segment_file(&self.dir, active.base, "index");
         active.trim().map_err(Error::io("trim", &path))
     }
 
-    /// Syncs the log, and sets its recovery point to the log end. `is_synced` says that the whole file
-    /// system was synced since [`Log::begin_close`].
+    /// Makes the log durable, writes its last producer snapshot, and sets its recovery point to the
+    /// log end offset.
+    ///
+    /// `is_file_system_synced` says that the caller has synced the whole file system since
+    /// [`Log::begin_close`]. Otherwise the log syncs its own files.
     ///
     /// # Errors
     /// As [`Log::begin_close`].
-    pub fn end_close(&mut self, is_synced: bool) -> Result<(), Error> {
+    pub fn end_close(&mut self, is_file_system_synced: bool) -> Result<(), Error> {
         if !self.health.may_change_files() {
             return Ok(());
         }
-        if is_synced {
+        if is_file_system_synced {
             self.synced_with_all()?;
         } else {
             self.sync()?;
             let active = &self.segments.active;
-            self.drop_failed_indexes(active.base, sync_indexes(active));
+            let failed = sync_indexes(active);
+            self.drop_failed_indexes(active.base, failed);
         }
+        // Records that are durable only as a copy in the broker's journal are synced in their
+        // segment too.
         self.sync_journaled()?;
-        self.unsynced.wait_for_times();
+        // The file `append-times` (when each sealed segment was last appended to) is not rewritten
+        // at every roll, so it may have to catch up.
+        self.unsynced.wait_for_append_times();
         if self.segments.append_times().has_deferred() {
             self.write_append_times();
         }
-        self.producer_state().close(is_synced);
+        self.producer_state().close(is_file_system_synced);
+        // Closes the sealed segments that reads have left open.
         self.context.handles.forget_log(self.id);
         let checkpoints = &self.context.checkpoints;
         checkpoints.set_recovery_point(&self.topic, self.partition, self.marks.next());

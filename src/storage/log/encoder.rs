@@ -1,11 +1,19 @@
-//! Encodes records into the write buffer of the active segment, and assigns their offsets.
+//! Puts appended records into the write buffer of the active segment in their stored form, assigns
+//! their offsets, and prepares their index entries.
 //!
-//! Nothing here can fail or touches a file. `append.rs` and `batches.rs` have checked the records,
-//! and have rolled if necessary.
+//! Nothing here can fail or touches a file. The callers (`append.rs` and `batches.rs`) have already
+//! validated the records, and have rolled the segment if necessary.
 //!
-//! A Kafka producer's batch needs only [`Encoder::put_batch`]. The other methods encode single
-//! records, from the line protocol and the broker itself: as Kafka's record batches (format 3), or in
-//! the broker's own formats 1 and 2.
+//! A segment has one of three record formats ([`Layout`]). Format 3 is Kafka's record batch.
+//! Formats 1 and 2 are this broker's own, and store each record by itself. Records arrive either as
+//! a Kafka producer's batch, or as *single records* from the broker's text protocol (the *line
+//! protocol*) and from the broker itself:
+//!
+//! | Input | Method |
+//! |---|---|
+//! | a Kafka producer's batch | [`Encoder::put_batch`] |
+//! | a single record, in any format | [`Encoder::put_record`] |
+//! | many single records, in format 1 or 2 | the fast paths [`Encoder::put_similar`] and [`Encoder::put_packed`] |
 
 use super::Log;
 use super::marks::Marks;
@@ -20,12 +28,15 @@ use crate::storage::data_dir::EpochHistory;
 use crate::storage::segment::active::{Active, OpenBatch};
 use crate::storage::{LogConfig, LogContext, TimestampType};
 
+/// The parts of a [`Log`] that encoding needs.
 pub(super) struct Encoder<'a, F: Fs> {
     active: &'a mut Active<F>,
+    /// Holds the log end offset (`marks.next()`), which the next record gets.
     marks: &'a mut Marks,
     config: &'a LogConfig,
+    /// Gives the current leader epoch, which each batch stores.
     epochs: &'a EpochHistory,
-    /// Lends the write buffers.
+    /// Has the pool of write buffers that all logs share.
     context: &'a LogContext<F>,
 }
 
@@ -43,8 +54,10 @@ impl<F: Fs> Log<F> {
 }
 
 impl<F: Fs> Encoder<'_, F> {
+    /// Takes a write buffer from the pool if the segment has none, and records the time of the
+    /// append. An empty segment adopts the topic's current record format.
     #[inline]
-    fn begin(&mut self, now_ms: i64) {
+    fn begin_append(&mut self, now_ms: i64) {
         if self.active.buffer.capacity() == 0 {
             self.active.buffer = self.context.take_buffer();
         }
@@ -54,6 +67,8 @@ impl<F: Fs> Encoder<'_, F> {
         self.active.last_append_ms = now_ms;
     }
 
+    /// Passes a batch at `position` in the segment to the indexes, which add an entry if one is
+    /// due.
     #[inline]
     fn index_batch(&mut self, position: u64, last_offset: i64, max_timestamp: i64) {
         let interval = self.config.index_interval_bytes;
@@ -61,10 +76,10 @@ impl<F: Fs> Encoder<'_, F> {
             .index_batch(position, last_offset, max_timestamp, interval);
     }
 
-    /// Adds a single record, which takes at most `bytes`.
+    /// Adds a single record whose stored size is at most `bytes`.
     #[inline]
     pub(super) fn put_record(&mut self, record: &Record<'_>, bytes: u32, now_ms: i64) {
-        self.begin(now_ms);
+        self.begin_append(now_ms);
         let (offset, position, layout) =
             (self.marks.next(), self.active.size(), self.active.layout);
         if layout == Layout::V3 {
@@ -76,19 +91,23 @@ impl<F: Fs> Encoder<'_, F> {
         self.marks.advance(1);
     }
 
-    /// In record format 3, single records are collected in batches of up to one index interval, so
-    /// that a lookup scans no more than in the other formats.
+    /// Adds a single record in format 3, where every record must be part of a batch.
+    ///
+    /// Consecutive records share the *open batch*, an unfinished batch at the end of the write
+    /// buffer. A new one begins when it would exceed `index.interval.bytes`, so that a lookup scans
+    /// no more than in the other formats. Under `LogAppendTime` a batch has only one timestamp, so
+    /// a new timestamp begins a new batch too.
     fn put_in_open_batch(&mut self, record: &Record<'_>, bytes: u32) {
         let append_time = match self.config.timestamp_type {
             TimestampType::LogAppendTime => Some(record.timestamp),
             TimestampType::CreateTime => None,
         };
         let interval = u64::from(self.config.index_interval_bytes);
-        let has_room = self.active.open_batch.as_ref().is_some_and(|open| {
+        let fits_open_batch = self.active.open_batch.as_ref().is_some_and(|open| {
             let len = open.builder.len(&self.active.buffer) as u64;
             open.append_time == append_time && len + u64::from(bytes) <= interval
         });
-        if !has_room {
+        if !fits_open_batch {
             self.close_batch();
         }
         let (offset, buffer) = (self.marks.next(), &mut self.active.buffer);
@@ -108,6 +127,7 @@ impl<F: Fs> Encoder<'_, F> {
         }
     }
 
+    /// Fills in the header of the batch at the end of the write buffer, and indexes the batch.
     fn finish_batch(&mut self, open: OpenBatch) {
         let buffer = &mut self.active.buffer;
         let start = buffer.len() - open.builder.len(buffer);
@@ -121,8 +141,11 @@ impl<F: Fs> Encoder<'_, F> {
         self.index_batch(position, head.last_offset, head.max_timestamp);
     }
 
-    /// Adds a producer's batch, and sets its offset, leader epoch and timestamps. `create_time` is
-    /// its largest timestamp, unless the broker sets them. No batch may be open.
+    /// Adds a Kafka producer's batch, and sets its base offset, leader epoch and timestamps. The
+    /// caller must have completed any open batch with [`Self::close_batch`].
+    ///
+    /// `create_time` is the largest timestamp of the batch's records. It is `None` if the broker
+    /// assigns the timestamps: under `LogAppendTime`, or because the producer has set none.
     #[inline]
     pub(super) fn put_batch(
         &mut self,
@@ -131,14 +154,15 @@ impl<F: Fs> Encoder<'_, F> {
         create_time: Option<i64>,
         now_ms: i64,
     ) {
-        self.begin(now_ms);
+        self.begin_append(now_ms);
         let (first, position) = (self.marks.next(), self.active.size());
         let start = self.active.buffer.len();
         self.active.buffer.extend_from_slice(batch);
         let stored = self.active.buffer.get_mut(start..).unwrap_or_default();
         // Sets the base offset and the leader epoch, which the checksum does not cover.
         set_place(stored, first, self.epochs.latest());
-        // As in Kafka, the topic decides who sets the timestamps, and the records decide the largest.
+        // As in Kafka, the topic's config decides who sets the timestamps, and the header's largest
+        // timestamp is corrected if it disagrees with the records.
         match (self.config.timestamp_type, create_time) {
             (TimestampType::LogAppendTime, _) => set_append_time(stored, now_ms),
             (TimestampType::CreateTime, Some(max)) => {
@@ -147,11 +171,14 @@ impl<F: Fs> Encoder<'_, F> {
                 }
             }
             (TimestampType::CreateTime, None) => {
-                // The producer has set no timestamps. The base timestamp is chosen so that all
-                // records, which have this delta from it, get `now_ms`.
+                // Every record has the timestamp -1 (`NO_TIMESTAMP`), stored as the same delta from
+                // the batch's base timestamp. Moving the base gives all records the time `now_ms`
+                // without rewriting them.
                 let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
                 set_first_time(stored, now_ms.wrapping_sub(delta));
                 if delta != 0 {
+                    // The header's largest timestamp was set to the base timestamp, which differs
+                    // from the records' time here.
                     set_create_time(stored, now_ms);
                 }
             }
@@ -161,9 +188,14 @@ impl<F: Fs> Encoder<'_, F> {
         self.marks.advance(last_delta + 1);
     }
 
-    /// A fast path for record formats 1 and 2. Adds records as long as they need no decision: they
-    /// have the `timestamp` of the previous one, get no index entry, cause no roll, and take at most
-    /// `room` bytes. Returns their number, and the first other record.
+    /// A fast path for record formats 1 and 2, to be called after [`Self::put_record`] has added a
+    /// record with this `timestamp`.
+    ///
+    /// Adds the following records for as long as they are *similar*: they are valid, have that same
+    /// timestamp, need no index entry, cause no roll, and together take at most `room` bytes.
+    ///
+    /// Returns how many records it added, and the first record that it took from the iterator but
+    /// did not add. The caller appends that record in the ordinary way.
     #[inline]
     pub(super) fn put_similar<'r>(
         &mut self,
@@ -173,24 +205,27 @@ impl<F: Fs> Encoder<'_, F> {
         now_ms: i64,
     ) -> (u32, Option<Record<'r>>) {
         let (active, config) = (&mut *self.active, self.config);
-        let next_indexed = active.next_indexed_position(config.index_interval_bytes);
-        let is_possible = active.layout != Layout::V3 && !active.is_full(config);
-        let Some(next_indexed) = next_indexed.filter(|_| is_possible) else {
+        if active.layout == Layout::V3 || active.is_full(config) {
+            return (0, records.next());
+        }
+        let Some(next_indexed) = active.next_indexed_position(config.index_interval_bytes) else {
+            // The index has no entry yet, so the next record may need one.
             return (0, records.next());
         };
+        // An index entry stores an offset as 31 bits, relative to the segment's base offset.
         let offset_max = active
             .base
             .saturating_add(i32::MAX.into())
             .min(i64::MAX - 1);
         let (layout, mut position, mut count) = (active.layout, active.size(), 0);
-        let end = active.size_limit.min(position.saturating_add(room));
+        let position_max = active.size_limit.min(position.saturating_add(room));
         for mut record in records {
             record.timestamp = config.stamp(&record, now_ms);
             let is_similar = record.timestamp == timestamp
                 && position < next_indexed
                 && self.marks.next() <= offset_max;
             match config.stored_bytes(&record) {
-                Ok(bytes) if is_similar && position + u64::from(bytes) <= end => {
+                Ok(bytes) if is_similar && position + u64::from(bytes) <= position_max => {
                     layout.put(self.marks.next(), &record, bytes, &mut active.buffer);
                     position += u64::from(bytes);
                     self.marks.advance(1);
@@ -202,22 +237,33 @@ impl<F: Fs> Encoder<'_, F> {
         (count, None)
     }
 
-    /// A fast path for the line protocol's `Batch` of packed records, which format 2 copies as they are.
-    /// They are added in runs, of which only the first record may get an index entry.
+    /// A fast path for a line protocol [`Batch`], whose records are already *packed*: encoded as
+    /// format 2 stores them, apart from their headers. All of them get the timestamp `now_ms`.
+    ///
+    /// The records are copied in runs that end where the next index entry is due, so only the first
+    /// record of each run has to be passed to the indexes.
     pub(super) fn put_packed(&mut self, batch: &Batch<'_>, now_ms: i64) {
-        self.begin(now_ms);
+        self.begin_append(now_ms);
         let (layout, interval) = (self.active.layout, self.config.index_interval_bytes);
         let mut records = batch.entries();
         loop {
             let (offset, position) = (self.marks.next(), self.active.size());
-            // If this run's first record gets an entry, the next one is due an interval later.
-            let whole = u64::from(interval).max(1);
-            let room = match self.active.next_indexed_position(interval) {
-                Some(next_indexed) if next_indexed > position => whole.min(next_indexed - position),
-                _ => whole,
+            let interval_bytes = u64::from(interval).max(1);
+            let run_bytes = match self.active.next_indexed_position(interval) {
+                // No index entry is due yet, so the run ends where one is.
+                Some(next_indexed) if next_indexed > position => {
+                    interval_bytes.min(next_indexed - position)
+                }
+                // The run's first record gets an entry, and the next is due an interval later.
+                _ => interval_bytes,
             };
-            let count =
-                layout.put_packed(offset, now_ms, &mut records, room, &mut self.active.buffer);
+            let count = layout.put_packed(
+                offset,
+                now_ms,
+                &mut records,
+                run_bytes,
+                &mut self.active.buffer,
+            );
             if count == 0 {
                 return;
             }

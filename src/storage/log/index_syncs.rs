@@ -1,4 +1,16 @@
-//! Syncs the indexes of a segment. One whose sync fails is removed, and later rebuilt from the log.
+//! Syncs the two indexes of a segment (`.index` and `.timeindex`), and handles a failure.
+//!
+//! After a failed sync, the contents of a file on disk are unknown. For a `.log` file that makes
+//! the partition read-only. An index can be derived from its `.log` file, so it is only deleted
+//! ([`Log::drop_failed_indexes`]), and rebuilt later (`indexes.rs`).
+//!
+//! There are three ways to sync, all of which report [`FailedIndexes`]:
+//!
+//! | Function | Where it runs | Descriptors |
+//! |---|---|---|
+//! | [`sync_indexes`] | on the event loop | those that wrote the indexes |
+//! | [`IndexSyncs`] | in the background, during a roll | the same |
+//! | [`sync_index_files`] | in the background, after a roll | newly opened |
 
 use std::io;
 use std::path::Path;
@@ -10,15 +22,17 @@ use crate::storage::Error;
 use crate::storage::names::segment_file;
 use crate::storage::segment::active::Active;
 
-/// The suffixes of the indexes whose sync failed, and why.
+/// The file suffix and the error of each index whose sync failed. It is empty if all went well.
 pub(super) type FailedIndexes = Vec<(&'static str, io::Error)>;
 
-/// The running syncs of a segment's two indexes, by suffix.
-pub(super) struct IndexSyncs([(&'static str, FileSyncs); 2]);
+/// The background syncs of a segment's two indexes, each with the index's file suffix.
+pub(super) struct IndexSyncs([(&'static str, SyncTask); 2]);
 
-type FileSyncs = Task<Vec<io::Result<()>>>;
+/// A background task that returns one result for each file that it syncs. Here that is one file.
+type SyncTask = Task<Vec<io::Result<()>>>;
 
 impl IndexSyncs {
+    /// Starts both syncs. Returns `None`, and starts neither, if the segment lacks an index file.
     pub(super) fn spawn<F: Fs>(fs: &F, segment: &Active<F>) -> Option<Self> {
         let syncs = [
             ("index", segment.index.background_sync()?),
@@ -29,15 +43,19 @@ impl IndexSyncs {
         ))
     }
 
+    /// Waits until both syncs have finished.
     pub(super) fn wait(self) -> FailedIndexes {
-        self.0
-            .into_iter()
-            .filter_map(|(suffix, task)| Some((suffix, task.wait().pop()?.err()?)))
-            .collect()
+        let mut failed = Vec::new();
+        for (suffix, task) in self.0 {
+            if let Some(Err(error)) = task.wait().pop() {
+                failed.push((suffix, error));
+            }
+        }
+        failed
     }
 }
 
-/// Syncs both indexes at once, through the descriptors that wrote them.
+/// Syncs both indexes on the calling thread, through the descriptors that wrote them.
 pub(super) fn sync_indexes<F: Fs>(segment: &Active<F>) -> FailedIndexes {
     [
         ("index", segment.index.sync()),
@@ -48,8 +66,14 @@ pub(super) fn sync_indexes<F: Fs>(segment: &Active<F>) -> FailedIndexes {
     .collect()
 }
 
-/// Syncs the indexes that a sealed segment has; fails only without a free descriptor. A new descriptor may miss a failed write, but an
-/// index is checked against its log.
+/// Opens the indexes of the sealed segment at `base` by name, and syncs them. A missing index is
+/// skipped.
+///
+/// The kernel may not report an earlier failed write to a newly opened descriptor. That is
+/// acceptable for an index, because lookups check its entries against the `.log` file.
+///
+/// # Errors
+/// Only if the process has no free file descriptor, which says nothing about the index.
 pub(super) fn sync_index_files<F: Fs>(
     fs: &F,
     dir: &Path,
@@ -65,14 +89,17 @@ pub(super) fn sync_index_files<F: Fs>(
             Err(error) if is_out_of_descriptors(&error) => {
                 return Err(Error::io("fdatasync", &path)(error));
             }
-            Err(error) if error.kind() != io::ErrorKind::NotFound => failed.push((suffix, error)),
-            Ok(()) | Err(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => failed.push((suffix, error)),
+            Ok(()) => {}
         }
     }
     Ok(failed)
 }
 
 impl<F: Fs> Log<F> {
+    /// Deletes the `failed` indexes of the segment at `base`, and lists the segment in
+    /// `health.unindexed`, so that [`Log::restore_indexes`] rebuilds them.
     pub(super) fn drop_failed_indexes(&mut self, base: i64, failed: FailedIndexes) {
         let fs = &self.context.fs;
         for (suffix, error) in failed {

@@ -1,45 +1,69 @@
-//! Rebuilds indexes that are wrong or missing. An index is only a cache of its log.
+//! Rebuilds a segment's indexes from its `.log` file while the broker runs.
+//!
+//! The indexes hold nothing that the `.log` file does not, so a bad one never costs a record. A
+//! rebuild has two triggers:
+//!
+//! - A lookup finds that an index does not match the log, and calls [`Log::rebuild_indexes`].
+//! - An index file is missing, for example because it was deleted after a failed sync. Each
+//!   retention pass calls [`Log::restore_indexes`] for such segments.
 
 use super::Log;
 use super::segments::Known;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::segment::sealed::SealedFiles;
 
-/// [`Log::restore_indexes`] begins no further segment after so many bytes, or after 16 segments.
+/// One call of [`Log::restore_indexes`] stops once it has handled segments of this total size.
 const RESTORE_BYTES_MAX: u64 = 16 << 20;
 
+/// A smaller segment counts as this size, which limits one call to 16 segments.
+const SEGMENT_COST_MIN: u64 = RESTORE_BYTES_MAX / 16;
+
 impl<F: Fs> Log<F> {
-    /// Rebuilds both indexes of a segment, at most once after startup. Returns whether it did.
+    /// Rebuilds both indexes of the segment at `base`, and returns whether it did.
+    ///
+    /// A segment gets only one attempt after startup (`segments.rebuilt` lists those that had
+    /// theirs), so that lookups in a damaged segment do not rebuild it again and again.
     pub(in crate::storage) fn rebuild_indexes(&mut self, base: i64) -> bool {
         let active = &self.segments.active;
         let is_active = base == active.base;
-        // Unwritten index entries would be lost, and files that are being renamed have no name. A
-        // later lookup tries again.
-        let must_wait = is_active && active.has_unwritten()
-            || self.renames.files_of(base).is_some()
-            || !self.health.may_change_files();
-        if must_wait || !self.segments.rebuilt.insert(base) {
+        // A rebuild would lose the index entries of batches that are still in the write buffer.
+        let has_unwritten_entries = is_active && active.has_unwritten();
+        // Files that retention or compaction is renaming cannot be opened by name.
+        let is_being_renamed = self.renames.files_of(base).is_some();
+        if has_unwritten_entries || is_being_renamed || !self.health.may_change_files() {
+            // This does not count as the attempt, so a later lookup tries again.
             return false;
         }
-        let old_counts = (
-            self.segments.active.index.len(),
-            self.segments.active.time.len(),
-        );
+        let is_first_attempt = self.segments.rebuilt.insert(base);
+        if !is_first_attempt {
+            return false;
+        }
+
+        // Stop using the old indexes.
+        let active = &self.segments.active;
+        let old_entry_counts = (active.index.len(), active.time.len());
         if is_active {
-            // Reading a mapping beyond the end of its truncated file would kill the process.
+            // The rebuild truncates the files, and reading a mapping beyond the end of its file
+            // would kill the process.
             self.segments.active.unmap_indexes();
         } else if let Some(known) = self.segments.known_mut(base) {
+            // Drop the cached facts that came from the old indexes, and the cached open files.
             *known = Known::default();
             self.context.handles.forget(self.id, base);
         }
+
+        // `with_descriptors` closes idle files and retries if no descriptor is free.
         let name = self.sealed_name(base);
         let attempt = || SealedFiles::rebuild(&self.context.fs, &name);
         let rebuilt = self.context.files.with_descriptors(attempt);
+
+        // Start using the new indexes.
         let result = if is_active {
-            let counts = rebuilt.map(|files| (files.index.len(), files.time.len()));
-            // After a failure the old entries stay, and lookups skip the wrong ones as before.
-            let kept = *counts.as_ref().unwrap_or(&old_counts);
-            counts.and(self.segments.active.map_indexes(kept, &self.config))
+            let new_entry_counts = rebuilt.map(|files| (files.index.len(), files.time.len()));
+            // After a failure the old entries are mapped again, and lookups skip the wrong ones.
+            let entry_counts = *new_entry_counts.as_ref().unwrap_or(&old_entry_counts);
+            let mapped = self.segments.active.map_indexes(entry_counts, &self.config);
+            new_entry_counts.and(mapped)
         } else {
             rebuilt.map(|files| self.segments.trust_time_index(base, &files))
         };
@@ -53,19 +77,29 @@ impl<F: Fs> Log<F> {
         result.is_ok()
     }
 
-    /// Rebuilds some missing indexes, so that `verify` does not depend on a reader to do it. It
-    /// blocks, so the rest waits for the next call.
+    /// Rebuilds the indexes of the segments in `health.unindexed`, which may lack an index file.
+    /// Otherwise `mini-broker verify` would report them until a reader happened to trigger a
+    /// rebuild.
+    ///
+    /// This blocks the event loop, so one call does a limited amount, and leaves the rest to the
+    /// next.
     pub(in crate::storage) fn restore_indexes(&mut self) {
         let mut cost = 0;
         while let Some(&base) = self.health.unindexed.first()
             && cost < RESTORE_BYTES_MAX
         {
             if let Some(segment) = self.segments.sealed().get(&base) {
-                cost += segment.bytes.max(RESTORE_BYTES_MAX / 16);
+                cost += segment.bytes.max(SEGMENT_COST_MIN);
+                // Allow another attempt, even if the segment has had one.
                 self.segments.rebuilt.remove(&base);
-                let checked = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
-                if !matches!(checked, Ok(Some(_))) && !self.rebuild_indexes(base) {
-                    return;
+                let opened = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
+                let has_valid_indexes = matches!(opened, Ok(Some(_)));
+                if !has_valid_indexes {
+                    let is_rebuilt = self.rebuild_indexes(base);
+                    if !is_rebuilt {
+                        // The segment stays listed for the next call.
+                        return;
+                    }
                 }
             }
             self.health.unindexed.remove(&base);

@@ -281,7 +281,7 @@ impl<F: Fs> Drop for Log<F> {
         // Three files and two mappings.
         crate::work::charge(2 * crate::work::FILE);
         // Deleting a topic does not wait for the sync of its records.
-        self.unsynced.leave();
+        self.unsynced.detach_sync();
         self.context.tails.remove(self.id);
         self.context.handles.forget_log(self.id);
     }

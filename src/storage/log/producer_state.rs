@@ -1,6 +1,20 @@
-//! The idempotent producers of one log, with their snapshots: Kafka's `ProducerStateManager`.
+//! Keeps track of a log's idempotent producers across restarts: Kafka's `ProducerStateManager`.
 //!
-//! `producers.rs` has the rules for sequence numbers, and `snapshots.rs` writes the file.
+//! To recognize a retried batch, a log remembers each producer's last sequence numbers
+//! (`producers.rs`). Startup could recover them by replaying the whole log. To shorten that, the
+//! log stores a *snapshot* of its producers and transactions as of some offset, and startup replays
+//! only the batches after it. This file decides when producers expire and when a snapshot is made;
+//! `snapshots.rs` does the I/O.
+//!
+//! A snapshot goes through two steps:
+//!
+//! 1. It is *taken*: the state is serialized and queued in memory. That happens after a roll, after
+//!    recovery, every 64 MiB of batches, and when the broker requests it.
+//! 2. It is *written* to the file `producers` in the background, but only once the log is durable
+//!    up to the snapshot's offset. So a crash never leaves a snapshot that is ahead of the log.
+//!
+//! A clean shutdown drops the queued snapshots, and writes one for the log end offset: see
+//! [`ProducerState::stage`] and [`ProducerState::close`].
 
 use std::path::Path;
 
@@ -9,7 +23,8 @@ use super::health::Health;
 use super::marks::Marks;
 use super::producers::{IDLE_MS, Producers};
 use super::snapshots::{
-    INTERVAL_BYTES, PRODUCER_BYTES, Snapshot, Snapshots, stage, temporary, write,
+    INTERVAL_BYTES, PRODUCER_BYTES, Snapshot, Snapshots, temporary_path, write_durably,
+    write_temporary,
 };
 use crate::format::Layout;
 use crate::fs::Fs;
@@ -17,16 +32,19 @@ use crate::storage::names::PRODUCERS;
 use crate::storage::segment::active::Active;
 use crate::storage::{Error, LogContext};
 
-/// Producers that a log keeps when it is opened, however many the others have.
+/// At startup a log may keep this many producers, even if the other logs have used up the limit.
 const RECOVERED_MIN: usize = 64;
 
-/// Changes the producers and their snapshots, and only reads the rest of the log.
+/// A view of a [`Log`] that can change its producers and their snapshots, and only reads the rest.
 pub(crate) struct ProducerState<'a, F: Fs> {
     producers: &'a mut Producers,
+    /// The queue of snapshots. `snapshots.bytes` counts the bytes of batches that were written
+    /// since the newest one was taken, which a startup would have to replay.
     snapshots: &'a mut Snapshots,
     context: &'a LogContext<F>,
     dir: &'a Path,
     active: &'a Active<F>,
+    /// The log end offset (`marks.next()`), and how far the log is durable.
     marks: &'a Marks,
     health: &'a Health,
     log_start: i64,
@@ -53,7 +71,8 @@ impl<F: Fs> Log<F> {
 }
 
 impl<F: Fs> ProducerState<'_, F> {
-    /// The write buffer, of so many bytes, is in the files.
+    /// Call this after the write buffer, of `bytes` bytes, was written to the segment. Until then,
+    /// the changes that its batches made to producers and transactions could be reverted.
     #[inline]
     pub(super) fn confirm_write(&mut self, bytes: u64) {
         self.producers.confirm();
@@ -61,34 +80,41 @@ impl<F: Fs> ProducerState<'_, F> {
             .transactions
             .write_indexes(self.context, self.dir);
         if self.active.layout == Layout::V3 {
+            // Only Kafka's record batches (format 3) have producers, so only they are replayed.
             self.snapshots.bytes += bytes;
         }
     }
 
-    /// Call this after a step of the wall clock: a producer that seemed idle would have its retries
-    /// stored twice.
+    /// Shifts the time at which each producer was last seen, after the wall clock has jumped by
+    /// `by_ms`. Otherwise an active producer could expire, and its retries would be stored twice.
     pub(crate) fn follow_clock(&mut self, by_ms: i64) {
         self.producers.follow_clock(by_ms);
     }
 
-    /// Expires producers between snapshots, which a quiet partition rarely takes.
+    /// Expires idle producers. Taking a snapshot does that too, but a quiet partition rarely takes
+    /// one.
     pub(in crate::storage) fn expire(&mut self) {
         let count = self.producers.len();
+        // With batches in the write buffer, the `confirm` below would be premature, so a later call
+        // does the work.
         if count == 0 || !self.active.buffer.is_empty() {
             return;
         }
         self.forget_idle();
         if self.producers.len() < count {
+            // Make the removal final, or the next failed write would revert it.
             self.producers.confirm();
+            // The file still lists the expired producers. `is_stale` has the broker request a
+            // snapshot soon, and `mark_outdated` has it taken even if no producer is left.
             self.snapshots.is_stale = true;
-            self.snapshots.bytes = self.snapshots.bytes.max(1);
+            self.snapshots.mark_outdated();
         }
     }
 
+    /// Removes the producers that have been idle for [`IDLE_MS`] of the broker's uptime.
     fn forget_idle(&mut self) {
         if let Some(cutoff_ms) = self.context.producer_cutoff_ms(IDLE_MS) {
-            self.producers
-                .forget_idle(cutoff_ms.saturating_add(IDLE_MS));
+            self.producers.forget_idle(cutoff_ms);
         }
     }
 
@@ -97,123 +123,159 @@ impl<F: Fs> ProducerState<'_, F> {
         self.producers.keep_newest(count);
     }
 
-    /// Makes a change, and counts the producers that it adds toward the limit for all logs.
+    /// Applies `change` to the producers, and counts any new ones toward the broker's limit on the
+    /// producers of all logs together.
     #[inline]
     pub(super) fn counting_new(&mut self, change: impl FnOnce(&mut Producers)) {
         let before = self.producers.len();
         change(self.producers);
         if self.producers.len() > before {
-            self.count(self.producers.len() - before);
+            self.add_to_total(self.producers.len() - before);
         }
     }
 
-    /// Recovery brings evicted producers back. Up to twice the limit are loaded, so that the broker
-    /// can choose among them once all logs are open.
+    /// Counts the producers that startup has recovered toward the broker's limit.
+    ///
+    /// Replaying the log also brings back producers that had been evicted, so there may be too
+    /// many. All logs together keep up to twice the limit here, so that the broker can choose which
+    /// to evict once every log is open.
     pub(in crate::storage) fn count_recovered(&mut self) {
         let total = self.context.producers.get();
         let room = (2 * self.context.producers_max.get()).saturating_sub(total);
         self.producers.keep_newest(room.max(RECOVERED_MIN));
-        self.count(self.producers.len());
+        self.add_to_total(self.producers.len());
     }
 
-    /// Also reserves the space that retention needs for the log's snapshot on a full disk.
-    fn count(&self, added: usize) {
+    /// Adds to the broker's count of producers, and reserves disk space for this log's snapshot.
+    ///
+    /// Retention deletes a segment only after a snapshot covers it. So that it can do so on a full
+    /// disk, the data directory has a placeholder file, `spare`, which is deleted to make room.
+    fn add_to_total(&self, added: usize) {
         self.context.producers.update(|total| total + added);
-        let bytes = PRODUCER_BYTES * self.producers.len() as u64;
-        self.context.checkpoints.grow_spare(bytes);
+        let snapshot_bytes = PRODUCER_BYTES * self.producers.len() as u64;
+        self.context.checkpoints.grow_spare(snapshot_bytes);
     }
 }
 
-/// When snapshots are taken and stored.
+/// Taking and writing snapshots.
 impl<F: Fs> ProducerState<'_, F> {
-    /// Takes a snapshot at the base of the new segment. That may already hold a batch, but only one
-    /// of single records, which has no producer.
+    /// Takes a snapshot as of the base offset of the new active segment.
+    ///
+    /// That segment is not always empty: an append of several single records can span a roll, and
+    /// calls this only when all of them are written (`append.rs`). Such records have no producer,
+    /// so the current state is still the state at the base offset.
     pub(super) fn snapshot_after_roll(&mut self) {
         self.take_snapshot(self.active.base);
         if self.active.layout == Layout::V3 {
+            // What the segment already holds comes after the snapshot.
             self.snapshots.bytes = self.active.written.bytes;
         }
     }
 
-    /// Takes a snapshot of the producers that startup has replayed. The write buffer is empty.
+    /// Takes a snapshot as of the log end offset, after startup has replayed batches. The write
+    /// buffer must be empty.
     pub(in crate::storage) fn snapshot_after_recovery(&mut self) {
-        let replayed = self.snapshots.bytes;
+        let replayed_bytes = self.snapshots.bytes;
         self.take_snapshot(self.marks.next());
-        // These bytes count until the broker has the snapshot written.
-        self.snapshots.bytes = replayed;
+        // Taking a snapshot resets the count, although this one is only queued. Restore it, so that
+        // the broker, which chooses logs by this count, has the snapshot written.
+        self.snapshots.bytes = replayed_bytes;
     }
 
-    /// Takes a snapshot if one is due and the whole log is durable. Starts to write the newest one
-    /// up to whose offset the log is durable.
+    /// Advances both steps. Takes a snapshot if one is due and the whole log is durable, and starts
+    /// to write the newest queued snapshot whose offset is durable.
     #[inline]
     pub(in crate::storage) fn store_if_due(&mut self) {
         if self.context.are_snapshots_paused.get() {
+            // A backup is running, and must not copy a snapshot that is newer than its log.
             return;
         }
-        let is_due = self.snapshots.is_due || self.snapshots.bytes >= INTERVAL_BYTES;
+        let is_requested = self.snapshots.is_due;
+        let is_due = is_requested || self.snapshots.bytes >= INTERVAL_BYTES;
         if is_due && self.active.buffer.is_empty() && self.marks.is_durable() {
             self.snapshots.is_due = false;
             self.take_snapshot(self.marks.next());
         }
-        let durable = self.marks.durable().offset;
-        self.snapshots.begin(&self.context.fs, self.dir, durable);
+        let durable_offset = self.marks.durable().offset;
+        self.snapshots
+            .start_write(&self.context.fs, self.dir, durable_offset);
     }
 
-    /// Whether a snapshot is being written. If not, it takes the result of the last write.
+    /// Polls the background write of a snapshot, and returns whether it is still running. If it has
+    /// finished, this records its result.
     pub(crate) fn is_storing(&mut self) -> bool {
         self.snapshots.is_writing()
     }
 
-    /// Writes a snapshot at once. The whole log is durable.
-    pub(super) fn store_now(&mut self) -> Result<(), Error> {
-        if self.is_in_doubt() {
+    /// Writes a snapshot as of the log end offset on the calling thread, in place of any queued
+    /// ones. The whole log must be durable.
+    pub(super) fn write_snapshot_now(&mut self) -> Result<(), Error> {
+        if self.has_lost_txn_outcome() {
             return Ok(());
         }
-        self.snapshots.supersede();
+        self.snapshots.discard_queued();
         let end = self.marks.next();
-        let written = write(&self.context.fs, self.dir, &self.snapshot(end));
+        let written = write_durably(&self.context.fs, self.dir, &self.snapshot(end));
         self.snapshots.note_written(end, &written);
         written
     }
 
-    /// After [`Log::begin_close`]: writes the last snapshot to its temporary file, without a sync.
-    /// The caller syncs the file system before [`Log::end_close`] renames it, and again afterwards.
-    /// Returns whether it wrote one.
+    /// *Stages* the last snapshot of a clean shutdown: writes it to a temporary file, without a
+    /// sync, so that all logs can share their syncs. Returns whether it staged one.
+    ///
+    /// The broker calls this after [`Log::begin_close`]. It then syncs the file system, calls
+    /// [`Log::end_close`], which renames the file, and syncs the file system again.
     pub(crate) fn stage(&mut self) -> bool {
-        if !self.health.takes_appends() || self.is_in_doubt() || !self.snapshots.supersede() {
+        if !self.health.takes_appends() || self.has_lost_txn_outcome() {
             return false;
         }
-        let staged = stage(
+        let is_file_outdated = self.snapshots.discard_queued();
+        if !is_file_outdated {
+            return false;
+        }
+        let staged = write_temporary(
             &self.context.fs,
             self.dir,
             &self.snapshot(self.marks.next()),
         );
         self.snapshots.is_staged = staged.is_ok();
-        // `close` repeats it, and reports the failure.
-        self.snapshots.bytes = u64::from(staged.is_err());
+        if staged.is_err() {
+            // This makes `close` try again, and log the failure.
+            self.snapshots.mark_outdated();
+        }
         staged.is_ok()
     }
 
-    /// Writes the last snapshot; everything else is durable. `is_synced` says that a staged one is too.
-    pub(super) fn close(&mut self, is_synced: bool) {
+    /// Stores the last snapshot of a clean shutdown. The whole log must be durable.
+    ///
+    /// A staged snapshot only needs its final name, if the file system was synced since. In every
+    /// other case the snapshot is written here, unless the file is up to date.
+    pub(super) fn close(&mut self, is_file_system_synced: bool) {
         let is_staged = std::mem::take(&mut self.snapshots.is_staged);
-        let (fs, dir) = (&self.context.fs, self.dir);
-        if is_staged && is_synced && fs.rename(&temporary(dir), &dir.join(PRODUCERS)).is_ok() {
-            return;
+        if is_staged && is_file_system_synced {
+            let (fs, dir) = (&self.context.fs, self.dir);
+            let renamed = fs.rename(&temporary_path(dir), &dir.join(PRODUCERS));
+            if renamed.is_ok() {
+                return;
+            }
         }
-        if self.snapshots.supersede() || is_staged {
-            // The failure is logged, and only makes the next startup read more.
-            drop(self.store_now());
+        let is_file_outdated = self.snapshots.discard_queued();
+        if is_file_outdated || is_staged {
+            // A failure is already logged, and only makes the next startup replay more.
+            drop(self.write_snapshot_now());
         }
     }
 
+    /// Queues a snapshot of the current state, which covers the batches below the offset `end`.
     fn take_snapshot(&mut self, end: i64) {
-        if (self.snapshots.bytes > 0 || !self.producers.is_empty()) && !self.is_in_doubt() {
+        let has_something_to_store = self.snapshots.is_outdated() || !self.producers.is_empty();
+        if has_something_to_store && !self.has_lost_txn_outcome() {
             self.forget_idle();
-            self.snapshots.take(end, self.snapshot(end));
+            self.snapshots.enqueue(end, self.snapshot(end));
         }
     }
 
+    /// Serializes the producers, and lists the `.txnindex` files that are to be written with them.
     fn snapshot(&self, end: i64) -> Snapshot {
         Snapshot {
             text: self.producers.text(end),
@@ -225,7 +287,12 @@ impl<F: Fs> ProducerState<'_, F> {
         }
     }
 
-    fn is_in_doubt(&self) -> bool {
+    /// Whether damage in the log has destroyed the outcome (commit or abort) of a transaction whose
+    /// batches are still there. Such batches are *in doubt*.
+    ///
+    /// No snapshot is made then. A snapshot does not record the doubt, so the next startup must
+    /// replay the damaged part of the log to find it again.
+    fn has_lost_txn_outcome(&self) -> bool {
         self.producers
             .transactions
             .in_doubt_from(self.log_start)

@@ -339,9 +339,9 @@ impl Producers {
         self.by_id.extend(awaited.into_iter().take(room));
     }
 
-    /// Forgets producers that have been idle for a day.
-    pub(in crate::storage) fn forget_idle(&mut self, now_ms: i64) {
-        self.forget(|_, producer| now_ms.saturating_sub(producer.seen_ms) >= IDLE_MS);
+    /// Forgets the producers that were last seen at or before `cutoff_ms`.
+    pub(in crate::storage) fn forget_idle(&mut self, cutoff_ms: i64) {
+        self.forget(|_, producer| producer.seen_ms <= cutoff_ms);
     }
 
     /// Keeps each producer's idle time across a step of the wall clock.

@@ -1,10 +1,24 @@
-//! Rolls: seals the active segment, and opens the next. `Active::must_roll_for` decides when.
+//! Rolls the log: seals the active segment, and creates an empty one at the log end offset. The
+//! callers decide when (`Active::must_roll_for`).
 //!
-//! | Synced | Under `--fsync always` | Otherwise |
+//! [`Log::roll`] has two steps:
+//!
+//! 1. [`Log::roll_provisionally`] switches to the new segment. An append of several records that
+//!    fails halfway can still undo that (`undo.rs`).
+//! 2. [`Log::after_rolls`] updates the producer snapshot and the checkpoints, which makes the roll
+//!    final.
+//!
+//! The fsync policy decides when the files are synced:
+//!
+//! | What is synced | Under `--fsync always` | Under the other policies (`unsynced.rs`) |
 //! |---|---|---|
-//! | the sealed `.log` file | before the roll | later, in the background (`unsynced.rs`) |
-//! | the name of the new segment | when it is created | later, before any records |
-//! | the sealed indexes | after the roll, or together with that name | later, with their `.log` file |
+//! | the sealed `.log` file | before the roll | later, in the background |
+//! | the directory | when the new segment is created | later, before that segment is synced |
+//! | the sealed indexes | during or right after the roll | later, with their `.log` file |
+//!
+//! A topic with *automatic segments* rolls at a size that grows with the partition, from 16 MiB up
+//! to `segment.bytes` (`sizing.rs`). It rolls much more often, so its rolls avoid some waits for
+//! the disk.
 
 #![forbid(unsafe_code)]
 
@@ -18,27 +32,38 @@ use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::{Error, FsyncPolicy};
 
-/// So many sealed segments may wait for their sync; a further roll syncs the oldest itself.
+/// At most this many sealed segments wait for a background sync. A roll that exceeds the limit
+/// syncs the oldest of them itself.
 const UNSYNCED_SEGMENTS_MAX: usize = 4;
 
-/// The same for automatic segments, of which this many hold about as much as four full ones.
+/// The same limit for automatic segments, of which this many hold about as much as four full ones.
 const UNSYNCED_AUTOMATIC_SEGMENTS_MAX: usize = 32;
 
-/// A new segment, and the results of sealing the one before it.
-struct Successor<F: Fs> {
-    segment: Active<F>,
+/// The result of [`Log::seal_and_create`].
+struct Rolled<F: Fs> {
+    new_segment: Active<F>,
+    /// The checksum of the sealed segment's complete time index.
     time_index_checksum: u32,
-    /// `None` if the sealed segment's indexes have not been synced yet.
-    failed_indexes: Option<FailedIndexes>,
+    sealed_indexes: SealedIndexes,
+}
+
+/// Whether the sealed segment's indexes were synced while the new segment was created.
+enum SealedIndexes {
+    Unsynced,
+    Synced { failed: FailedIndexes },
 }
 
 impl<F: Fs> Log<F> {
-    /// Seals the active segment, and opens a new one for the next offset. The write buffer is empty.
+    /// Seals the active segment, and creates a new one at the log end offset. The write buffer must
+    /// be empty.
     ///
     /// # Errors
-    /// The active segment is still the same, unless a sync after the roll found the disk full.
+    /// If the roll fails, the active segment stays the same. There is also an error after a
+    /// successful roll, if a sync in [`Log::after_rolls`] found the disk full: the log is read-only
+    /// then, and the caller must not go on with its append.
     pub(in crate::storage) fn roll(&mut self, now_ms: i64) -> Result<(), Error> {
-        if self.roll_provisionally(now_ms)? {
+        let has_rolled = self.roll_provisionally(now_ms)?;
+        if has_rolled {
             self.after_rolls();
             if self.health.waits_for_room() {
                 return Err(self.refusal());
@@ -47,19 +72,22 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// A roll that can be undone until [`Log::after_rolls`]. Returns whether there was one.
+    /// The first step of a roll, which [`Log::restore_savepoint`] can undo. Returns false if the
+    /// active segment is empty, and so needs no roll.
     pub(super) fn roll_provisionally(&mut self, now_ms: i64) -> Result<bool, Error> {
         let (base, next_base) = (self.segments.active.base, self.marks.next());
         if base == next_base {
-            // An empty segment already has the name of the next offset.
+            // A new segment would have the same base offset, and so the same file names.
             return Ok(false);
         }
         self.sync_before_roll()?;
+        // The existence of a `.txnindex` file tells a startup without a producer snapshot that the
+        // sealed segments hold transactions.
         self.create_txn_index()?;
-        let successor = self.seal_and_create(now_ms)?;
+        let rolled = self.seal_and_create(now_ms)?;
         let sealed = self
             .segments
-            .roll(successor.segment, successor.time_index_checksum);
+            .roll(rolled.new_segment, rolled.time_index_checksum);
         log::info!(
             "{} rolled: segment={base} bytes={} next={next_base}",
             self.label(),
@@ -68,9 +96,10 @@ impl<F: Fs> Log<F> {
         self.update_size_limit();
         self.marks.note_written(next_base, 0);
         if self.context.fsync == FsyncPolicy::Always {
-            let failed = successor
-                .failed_indexes
-                .unwrap_or_else(|| sync_indexes(&sealed));
+            let failed = match rolled.sealed_indexes {
+                SealedIndexes::Synced { failed } => failed,
+                SealedIndexes::Unsynced => sync_indexes(&sealed),
+            };
             self.drop_failed_indexes(base, failed);
             self.marks.note_durable();
         } else {
@@ -79,81 +108,112 @@ impl<F: Fs> Log<F> {
         Ok(true)
     }
 
-    /// The part of a roll that changes files. After an error, the active segment is as it was, or
-    /// else the log is read-only.
-    fn seal_and_create(&mut self, now_ms: i64) -> Result<Successor<F>, Error> {
+    /// Completes and trims the indexes of the active segment, and creates the files of the next
+    /// one.
+    ///
+    /// After an error, the active segment is restored so that it takes appends again. If even that
+    /// fails, the log becomes read-only.
+    fn seal_and_create(&mut self, now_ms: i64) -> Result<Rolled<F>, Error> {
         let active = &mut self.segments.active;
-        let (extent, path) = (active.written, segment_file(&self.dir, active.base, "log"));
-        // Nothing has changed yet if one of the files cannot be opened.
+        let before_seal = active.written;
+        let path = segment_file(&self.dir, active.base, "log");
+        // Idle files may have been closed to save descriptors. Open all three first, so that a lack
+        // of descriptors fails the roll before it has changed anything.
         let _files = active.hold_open().map_err(Error::io("open", &path))?;
         let sealed = active.seal().map_err(Error::io("seal", &path));
-        // Segments of automatic size (`sizing.rs`) roll often. Their indexes are synced while the new
-        // segment is created, so that the roll waits for the disk only once.
-        let syncs_indexes =
+        // For automatic segments, the indexes are synced while the new segment is created, so that
+        // the roll waits for the disk only once.
+        let overlaps_syncs =
             self.context.fsync == FsyncPolicy::Always && self.config.has_automatic_segments;
         let created = sealed.and_then(|time_index_checksum| {
-            let spawn = || IndexSyncs::spawn(&self.context.fs, &self.segments.active);
-            let index_syncs = syncs_indexes.then(spawn).flatten();
-            Ok(Successor {
-                segment: self.create_segment(now_ms)?,
+            let index_syncs = if overlaps_syncs {
+                IndexSyncs::spawn(&self.context.fs, &self.segments.active)
+            } else {
+                None
+            };
+            let new_segment = self.create_segment(now_ms)?;
+            let sealed_indexes = match index_syncs {
+                Some(syncs) => SealedIndexes::Synced {
+                    failed: syncs.wait(),
+                },
+                None => SealedIndexes::Unsynced,
+            };
+            Ok(Rolled {
+                new_segment,
                 time_index_checksum,
-                failed_indexes: index_syncs.map(IndexSyncs::wait),
+                sealed_indexes,
             })
         });
-        if created.is_err()
-            && let Err(error) = self.segments.active.cut_back(extent, &self.config)
-        {
-            self.turn_read_only("reopen the active segment after a failed roll", &error);
+        if created.is_err() {
+            let restored = self.segments.active.cut_back(before_seal, &self.config);
+            if let Err(error) = restored {
+                self.turn_read_only("reopen the active segment after a failed roll", &error);
+            }
         }
         created
     }
 
+    /// Syncs the records that must be durable before a later segment exists.
     fn sync_before_roll(&mut self) -> Result<(), Error> {
         if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
             self.sync_active()?;
         }
-        // The journal is replayed into the last segment only.
+        // Some records may be durable only as a copy in the broker's journal. Startup replays the
+        // journal into the last segment only, so this segment must now hold them itself.
         self.sync_journaled()?;
-        // A power cut must not leave a gap where a transaction's records or marker were, or the record that reserves a schema's id.
-        if self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction()
-            || self.topic == crate::api::SCHEMAS_TOPIC
-        {
+        // A power cut can take the unsynced end of a sealed segment and spare the next segment,
+        // which leaves a gap in the log. Such a gap must not swallow a transaction's records or
+        // marker, or the record that reserves a schema's id.
+        let protects_transaction =
+            self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction();
+        let protects_schema_ids = self.topic == crate::api::SCHEMAS_TOPIC;
+        if protects_transaction || protects_schema_ids {
             self.sync_written()?;
         }
         Ok(())
     }
 
-    /// Stores what changes with a roll: the producer snapshot, `append-times` and the recovery point.
-    /// A failure does no harm, because these files may lag. Unless `--fsync` is `always`,
-    /// [`Log::background`] syncs the sealed segment and stores them later, if few segments wait.
+    /// The second step of one or more rolls. Updates the producer snapshot, the recovery point, and
+    /// the file `append-times`, which says when each sealed segment was last appended to. These
+    /// files may lag behind the log, so a failure to write them is only logged.
+    ///
+    /// Unless `--fsync` is `always`, the sealed segment is not durable yet. [`Log::background`]
+    /// then syncs it and writes the files later, and this only limits how many segments wait for
+    /// that.
     pub(in crate::storage) fn after_rolls(&mut self) {
         self.producer_state().snapshot_after_roll();
         self.producer_state().store_if_due();
+        if self.context.fsync == FsyncPolicy::Always {
+            self.write_append_times_if_due();
+            self.raise_recovery_point();
+            // The checkpoint file has the recovery points of all logs. While startup defers its
+            // syncs, those of other logs may be ahead of the disk.
+            let defers_syncs = self.context.syncs_at_once();
+            // Automatic segments leave the file to the broker's next periodic checkpoint.
+            if !defers_syncs && !self.config.has_automatic_segments {
+                let sealed_bytes = self.segments.last_sealed_bytes();
+                let checkpoints = &self.context.checkpoints;
+                if let Err(error) = checkpoints.write_recovery_point_if_due(sealed_bytes) {
+                    log::warn!("{error}");
+                }
+            }
+            return;
+        }
         let unsynced_max = if self.config.has_automatic_segments {
             UNSYNCED_AUTOMATIC_SEGMENTS_MAX
         } else {
             UNSYNCED_SEGMENTS_MAX
         };
-        if self.context.fsync == FsyncPolicy::Always {
-            self.write_append_times_if_due();
-            self.raise_recovery_point();
-            let checkpoints = &self.context.checkpoints;
-            // During startup, what other logs have changed may not be durable yet. Segments of
-            // automatic size roll often, so they leave this to the broker's next checkpoint.
-            if !self.context.syncs_at_once()
-                && !self.config.has_automatic_segments
-                && let Err(error) =
-                    checkpoints.write_recovery_point_if_due(self.segments.last_sealed_bytes())
-            {
-                log::warn!("{error}");
+        if self.unsynced.segments.len() > unsynced_max {
+            let synced = self.sync_oldest();
+            if let Err(error) = synced {
+                log::error!("{}: {error}", self.label());
             }
-        } else if self.unsynced.segments.len() > unsynced_max
-            && let Err(error) = self.sync_oldest()
-        {
-            log::error!("{}: {error}", self.label());
         }
     }
 
+    /// Creates the files of an empty segment at the log end offset. After an error they are removed
+    /// again, or else the log becomes read-only.
     fn create_segment(&mut self, now_ms: i64) -> Result<Active<F>, Error> {
         let base = self.marks.next();
         let fs = &self.context.fs;
@@ -161,35 +221,47 @@ impl<F: Fs> Log<F> {
         let result = Active::create(&self.context.files, &self.dir, base, &self.config, now_ms)
             .map_err(Error::io("create", &path))
             .and_then(|active| {
-                // Under the other policies this sync would make the loop wait until the disk has the whole sealed segment.
                 if self.context.fsync == FsyncPolicy::Always {
+                    // Only under `always`, where the sealed segment is synced already. Otherwise
+                    // this sync would block the event loop until the disk has that whole segment.
                     fs.sync_dir(&self.dir)
                         .map_err(Error::io("fsync", &self.dir))?;
                 }
                 Ok(active)
             });
-        // Until the removal is durable, a power cut brings the empty segment back, and the log would end there.
-        let sync = |was_there: bool| was_there.then(|| fs.sync_dir(&self.dir)).transpose();
-        if result.is_err()
-            && let Err(error) = self.remove_segment(base).and_then(sync)
-        {
-            self.turn_read_only("remove a segment that could not be opened", &error);
+        if result.is_err() {
+            // Until the removal is durable, a power cut could bring the empty segment back, and
+            // recovery would end the log at its base offset.
+            let removed = self.remove_segment(base).and_then(|had_files| {
+                if had_files {
+                    fs.sync_dir(&self.dir)
+                } else {
+                    Ok(())
+                }
+            });
+            if let Err(error) = removed {
+                self.turn_read_only("remove a segment that could not be opened", &error);
+            }
         }
         result
     }
 
-    /// Removes the files of a segment that could not be opened or whose append failed. Returns whether there were any. After an error no
-    /// record may be appended: the next start would take the segment for a real one.
+    /// Deletes the files of a segment whose creation failed, or whose roll is undone. Returns
+    /// whether any of them existed.
+    ///
+    /// # Errors
+    /// A file may remain. The caller must make the log read-only, because the next startup would
+    /// take the leftover for the log's last segment.
     pub(in crate::storage) fn remove_segment(&self, base: i64) -> io::Result<bool> {
-        let mut was_there = false;
+        let mut had_files = false;
         for suffix in SEGMENT_SUFFIXES {
             let path = segment_file(&self.dir, base, suffix);
             match self.context.fs.remove_file(&path) {
-                Ok(()) => was_there = true,
+                Ok(()) => had_files = true,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(was_there)
+        Ok(had_files)
     }
 }

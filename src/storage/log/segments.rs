@@ -1,6 +1,11 @@
-//! The segments of a log by base offset: Kafka's `LogSegments`.
+//! The segments of one log, ordered by base offset: Kafka's `LogSegments`.
 //!
-//! [`Segments::floor`] is the first step of every lookup. Nothing here opens a file.
+//! Appends go to the last segment, the *active* one. All earlier segments are *sealed*: they no
+//! longer grow, and only a few facts about each stay in memory. A segment is identified by its base
+//! offset, called `base` throughout.
+//!
+//! [`Segments::floor`] finds the segment for an offset, which is the first step of every lookup.
+//! With segments at 0, 100 and 250, offset 180 is in segment 100. Nothing here opens a file.
 
 #![forbid(unsafe_code)]
 
@@ -22,28 +27,33 @@ pub(in crate::storage) struct Sealed {
     /// The size of its `.log` file.
     pub(in crate::storage) bytes: u64,
     pub(in crate::storage) known: Known,
-    /// The number of insertions before this one. It tells a segment from one that replaced it.
+    /// Unique among the sealed segments that this log has had since it was opened. Compaction
+    /// replaces a segment by one with the same base offset, and this number tells the two apart.
     pub(in crate::storage) serial: u64,
 }
 
-/// Results of earlier reads of a sealed segment, which save opening it again.
+/// Cached facts about a sealed segment, which save opening its files again. Each is filled in by
+/// the first operation that needs it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::storage) struct Known {
+    /// The largest timestamp of its records; `None` until it has been read.
     pub(in crate::storage) largest_timestamp: Option<i64>,
-    /// The records before this position have no larger timestamp.
+    /// Before retention deletes a segment by age, it confirms `largest_timestamp` by scanning the
+    /// `.log` file in slices. This is the position that the scan has reached.
     pub(in crate::storage) checked_bytes: u64,
-    /// What SEGMENTS shows.
+    /// The summary that the `SEGMENTS` command shows.
     pub(in crate::storage) info: Option<SegmentInfo>,
 }
 
-/// What remains of a segment that was removed from its log. `T` is an open file.
+/// What the caller needs to dispose of a segment that was removed from its log. `T` is the type of
+/// an open file.
 #[derive(Debug)]
 pub(in crate::storage) struct Removed<T> {
     /// The size of its `.log` file.
     pub(in crate::storage) bytes: u64,
     /// The broker's clock at its last append.
     pub(in crate::storage) last_append_ms: Option<i64>,
-    /// Its `.log` file, once for each handle from which a response may still be sent.
+    /// The open handles of its `.log` file from which responses may still be sent.
     pub(in crate::storage) in_use: Vec<Weak<T>>,
 }
 
@@ -52,14 +62,18 @@ pub(in crate::storage) struct Removed<T> {
 #[derive(Debug)]
 pub(in crate::storage) struct Segments<F: Fs> {
     sealed: BTreeMap<i64, Sealed>,
-    /// It is not in the map, so that an append needs no search.
+    /// Kept outside the map, so that an append needs no search.
     pub(in crate::storage) active: Active<F>,
+    /// The total size of the sealed `.log` files.
     sealed_bytes: u64,
+    /// For each sealed segment, the time of its last append and the checksum of its time index.
     append_times: AppendTimes,
-    /// The serial of the next sealed segment.
-    insertions: u64,
-    /// The segments whose indexes were rebuilt since startup, possibly with the active one.
+    /// The [`Sealed::serial`] that the next sealed segment gets.
+    next_serial: u64,
+    /// The segments, sealed or active, that have had their one index rebuild since startup
+    /// (`indexes.rs`).
     pub(in crate::storage) rebuilt: BTreeSet<i64>,
+    /// The `.log` files from which responses may still be sent, by segment.
     pub(in crate::storage) in_use: InUse<F::File>,
 }
 
@@ -75,18 +89,18 @@ impl<F: Fs> Segments<F> {
             active,
             sealed_bytes: 0,
             append_times,
-            insertions: 0,
+            next_serial: 0,
             rebuilt: BTreeSet::new(),
             in_use: InUse::default(),
         };
         for (base, bytes) in sealed {
-            segments.put(base, bytes);
+            segments.insert_sealed(base, bytes);
         }
         segments
     }
 
-    /// The segment that holds `offset`: the one with the greatest base at or below it, or else
-    /// the first.
+    /// The base offset of the segment that holds `offset`: the greatest base at or below it. An
+    /// offset below all segments gives the first one.
     #[inline]
     pub(in crate::storage) fn floor(&self, offset: i64) -> i64 {
         if offset >= self.active.base {
@@ -101,18 +115,19 @@ impl<F: Fs> Segments<F> {
         first.map_or(self.active.base, |(base, _)| *base)
     }
 
-    /// The segment after this one; `None` for the active segment.
+    /// The base offset of the segment after the one at `base`; `None` for the active segment.
     pub(in crate::storage) fn next_base(&self, base: i64) -> Option<i64> {
         (base != self.active.base).then(|| self.sealed_end(base))
     }
 
-    /// The offset at which a sealed segment ends.
+    /// The end offset (exclusive) of a sealed segment, which is the base offset of the next
+    /// segment.
     pub(in crate::storage) fn sealed_end(&self, base: i64) -> i64 {
         let next = self.sealed.range(base.saturating_add(1)..).next();
         next.map_or(self.active.base, |(base, _)| *base)
     }
 
-    /// The sealed segments from `base` on, and then the active one.
+    /// The base offsets of the sealed segments from `base` on, and then that of the active segment.
     pub(in crate::storage) fn bases_from(&self, base: i64) -> impl Iterator<Item = i64> {
         let sealed = self.sealed.range(base..).map(|(base, _)| *base);
         sealed.chain([self.active.base])
@@ -127,7 +142,8 @@ impl<F: Fs> Segments<F> {
         &self.sealed
     }
 
-    /// The base offsets within a range, as a copy that outlives changes to the log.
+    /// The base offsets of the sealed segments within a range. They are copied, so that the caller
+    /// can change the log while it iterates.
     pub(in crate::storage) fn sealed_bases(&self, range: impl RangeBounds<i64>) -> Vec<i64> {
         self.sealed.range(range).map(|(base, _)| *base).collect()
     }
@@ -155,7 +171,7 @@ impl<F: Fs> Segments<F> {
         last.map_or(0, |(_, sealed)| sealed.bytes)
     }
 
-    /// What earlier reads have found; nothing for the active segment.
+    /// The cached facts about a sealed segment. They are empty for the active segment.
     pub(in crate::storage) fn known(&self, base: i64) -> Known {
         let sealed = self.sealed.get(&base);
         sealed.map(|sealed| sealed.known).unwrap_or_default()
@@ -170,12 +186,14 @@ impl<F: Fs> Segments<F> {
         &self.append_times
     }
 
-    /// Remembers the checksum of a sealed segment's time index that was checked or rebuilt.
+    /// Remembers the checksum of a sealed segment's time index, after the index was checked or
+    /// rebuilt. If the file no longer matches when the segment is next opened, it is rebuilt.
     pub(in crate::storage) fn trust_time_index(&self, base: i64, files: &SealedFiles<F>) {
-        // After a failed rebuild it has no entries, and the file is still wrong.
+        // After a failed rebuild, `files` has an empty time index while the file is still wrong.
         if files.time.len() > 0 {
-            let checksum = (self.file_bytes(base), files.time.checksum());
-            self.append_times.set_index_checksum(base, checksum);
+            let (log_bytes, checksum) = (self.file_bytes(base), files.time.checksum());
+            self.append_times
+                .set_index_checksum(base, (log_bytes, checksum));
         }
     }
 
@@ -191,19 +209,21 @@ impl<F: Fs> Segments<F> {
 
     /// Adds a sealed segment, or replaces the one with that base.
     pub(in crate::storage) fn insert(&mut self, base: i64, bytes: u64, last_append_ms: i64) {
-        self.put(base, bytes);
+        self.insert_sealed(base, bytes);
         self.append_times.insert(base, last_append_ms);
     }
 
-    fn put(&mut self, base: i64, bytes: u64) {
+    /// The part of [`Self::insert`] that leaves `append_times` alone.
+    fn insert_sealed(&mut self, base: i64, bytes: u64) {
         let sealed = Sealed {
             bytes,
             known: Known::default(),
-            serial: self.insertions,
+            serial: self.next_serial,
         };
         let replaced = self.sealed.insert(base, sealed);
-        self.insertions += 1;
-        self.sealed_bytes = self.sealed_bytes + bytes - replaced.map_or(0, |old| old.bytes);
+        self.next_serial += 1;
+        let replaced_bytes = replaced.map_or(0, |old| old.bytes);
+        self.sealed_bytes = self.sealed_bytes + bytes - replaced_bytes;
     }
 
     /// Removes a sealed segment, with everything that is known about it. Only
@@ -218,15 +238,17 @@ impl<F: Fs> Segments<F> {
         }
     }
 
-    /// Removes a segment from the sealed ones, for example because it is active again. Returns
-    /// its size and the time of its last append.
+    /// Takes a segment out of the map of sealed segments, and returns its size and the time of its
+    /// last append. Unlike [`Self::remove`], it keeps `rebuilt` and `in_use`, so it also suits a
+    /// segment that is active again after its roll was undone.
     pub(super) fn unseal(&mut self, base: i64) -> (u64, Option<i64>) {
         let bytes = self.sealed.remove(&base).map_or(0, |sealed| sealed.bytes);
         self.sealed_bytes -= bytes;
         (bytes, self.append_times.remove(base))
     }
 
-    /// After the log was reopened: takes over the files from which responses may still be sent.
+    /// Call this when a log is reopened, with the segments that it had `before`. Responses may
+    /// still be sent from their files, so the new log must go on tracking those.
     pub(in crate::storage) fn take_over_in_use(&mut self, before: &mut Self) {
         self.in_use = std::mem::take(&mut before.in_use);
     }

@@ -64,8 +64,18 @@ pub(in crate::storage) struct Snapshots {
 }
 
 impl Snapshots {
+    /// Whether the producers may have changed since the newest snapshot was taken.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.bytes > 0
+    }
+
+    /// Records that a new snapshot is needed although no batch was appended. It counts as one byte.
+    pub(super) fn mark_outdated(&mut self) {
+        self.bytes = self.bytes.max(1);
+    }
+
     /// Begins to write the text that waits, if its time has come.
-    pub(super) fn begin<F: Fs>(&mut self, fs: &F, dir: &Path, durable: i64) {
+    pub(super) fn start_write<F: Fs>(&mut self, fs: &F, dir: &Path, durable: i64) {
         if self.is_writing() {
             return;
         }
@@ -75,18 +85,18 @@ impl Snapshots {
         }
         if let Some((end, text)) = due {
             let dir = dir.to_owned();
-            self.writing = Some((end, fs.spawn(move |fs| write(fs, &dir, &text))));
+            self.writing = Some((end, fs.spawn(move |fs| write_durably(fs, &dir, &text))));
         }
     }
 
-    pub(super) fn take(&mut self, end: i64, text: Snapshot) {
+    pub(super) fn enqueue(&mut self, end: i64, text: Snapshot) {
         self.taken.truncate(1);
         self.taken.push_back((end, text));
         self.bytes = 0;
     }
 
     /// Drops the pending snapshots in favor of one of the whole log. Returns whether the file is out of date.
-    pub(super) fn supersede(&mut self) -> bool {
+    pub(super) fn discard_queued(&mut self) -> bool {
         self.wait();
         let is_outdated = !self.taken.is_empty() || self.bytes > 0 || self.is_due;
         self.taken.clear();
@@ -124,7 +134,7 @@ impl Snapshots {
             Ok(()) => (self.stored, self.indexed) = (end, end),
             Err(error) => {
                 log::warn!("{error}; a start will read more of the log instead");
-                self.bytes = self.bytes.max(1);
+                self.mark_outdated();
             }
         }
     }
@@ -182,11 +192,11 @@ impl<F: Fs> Log<F> {
         if !self.segments.active.buffer.is_empty() || self.sync_written().is_err() {
             return false;
         }
-        let mut written = self.producer_state().store_now();
+        let mut written = self.producer_state().write_snapshot_now();
         if written.as_ref().is_err_and(Error::is_disk_full) {
             self.drop_doomed_indexes(below);
             let freed = self.context.checkpoints.remove_spare();
-            written = freed.and_then(|()| self.producer_state().store_now());
+            written = freed.and_then(|()| self.producer_state().write_snapshot_now());
         }
         if let Err(error) = &written {
             log::error!(
@@ -213,7 +223,7 @@ pub fn producers_fault<F: Fs>(fs: &F, dir: &Path) -> io::Result<Option<&'static 
 }
 
 /// Not `tmp`, which the event loop may be using.
-pub(super) fn temporary(dir: &Path) -> PathBuf {
+pub(super) fn temporary_path(dir: &Path) -> PathBuf {
     segment_file(dir, 0, "producers.cleaned")
 }
 
@@ -239,19 +249,24 @@ fn write_indexes<F: Fs>(
     Ok(())
 }
 
-pub(super) fn stage<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
+pub(super) fn write_temporary<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     write_indexes(fs, dir, snapshot, |_| Ok(()))?;
-    let path = temporary(dir);
+    let path = temporary_path(dir);
     fs.open(&path, OpenMode::CreateNew)
         .and_then(|file| file.write_all_at(snapshot.text.as_bytes(), 0))
         .map_err(Error::io("write", &path))
 }
 
-pub(super) fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
+pub(super) fn write_durably<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     write_indexes(fs, dir, snapshot, |file| {
         file.sync_data().and_then(|()| fs.sync_dir(dir))
     })?;
-    replace_whole(fs, &temporary(dir), &dir.join(PRODUCERS), &snapshot.text)?;
+    replace_whole(
+        fs,
+        &temporary_path(dir),
+        &dir.join(PRODUCERS),
+        &snapshot.text,
+    )?;
     if let Some(indexes) = &snapshot.indexes {
         let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
         for base in entries.iter().filter_map(txn_index_base) {

@@ -1,7 +1,12 @@
-//! Makes written records durable, and shows them to readers. The broker decides when.
+//! Makes written records durable ([`Log::sync`]), and visible to readers ([`Log::publish`]).
 //!
-//! A failed sync makes the partition read-only: the kernel may have dropped the data, and a later
-//! sync would succeed all the same.
+//! The broker decides when to call these, according to `--fsync`. It writes, syncs if the policy
+//! says so, and publishes once in each *turn*, that is, each iteration of its event loop. The log's
+//! `marks` record how far each step has come: the written end, the durable end, and the high
+//! watermark.
+//!
+//! A failed sync makes the partition read-only, and is never retried: the kernel may have dropped
+//! the unwritten data, and a second sync would then report success although the data is lost.
 
 use std::io;
 
@@ -19,12 +24,14 @@ impl<F: Fs> Log<F> {
         self.sync_written()
     }
 
-    /// Syncs the names of new segments, then the sealed segments, and then the active one.
+    /// Makes everything durable that is already written, oldest first. Earlier rolls may have left
+    /// the directory and some sealed segments unsynced (`unsynced.rs`), so those come before the
+    /// active segment.
     pub(in crate::storage) fn sync_written(&mut self) -> Result<(), Error> {
         if !self.health.takes_appends() {
             return Err(self.refusal());
         }
-        self.sync_names()?;
+        self.sync_directory()?;
         while !self.unsynced.segments.is_empty() {
             self.sync_oldest()?;
         }
@@ -36,14 +43,18 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
+    /// Syncs the active segment's `.log` file. Everything before that segment must be durable
+    /// already.
     pub(super) fn sync_active(&mut self) -> Result<(), Error> {
         let result = self.segments.active.log.sync_data();
         self.finish_active_sync(result)
     }
 
-    /// Takes the result of a sync that covered everything written.
+    /// Handles the result of a sync of the active segment that covered everything written: moves
+    /// the durable end to the written end, or makes the partition read-only.
     pub(super) fn finish_active_sync(&mut self, result: io::Result<()>) -> Result<(), Error> {
         let active = &mut self.segments.active;
+        // No written byte is left for which `write.rs` would have to request writeback.
         active.writeback_from = active.written.bytes;
         self.check_data_sync(result)?;
         self.marks.note_durable();
@@ -58,27 +69,35 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// Lets the recovery point and the producer snapshot follow the durable end.
+    /// Call this after the durable end has moved. Raises the recovery point to it, and stores a
+    /// producer snapshot if one was waiting for that.
     pub(super) fn advance_checkpoints(&mut self) {
         self.raise_recovery_point();
         self.producer_state().store_if_due();
     }
 
+    /// Sets the recovery point to the durable end, in memory. The checkpoint file is written later.
     pub(super) fn raise_recovery_point(&self) {
         let (topic, offset) = (&self.topic, self.marks.durable().offset);
         let checkpoints = &self.context.checkpoints;
         checkpoints.set_recovery_point(topic, self.partition, offset);
     }
 
-    /// Call this if the whole file system was synced after [`Log::write`]. Everything written is
-    /// durable then, unless the kernel reports a failed write on the active segment's descriptor.
+    /// A cheaper [`Log::sync`], for a caller that has synced the whole file system (`syncfs`) after
+    /// [`Log::write`].
+    ///
+    /// The records are on the disk then, unless one of their writes failed. The kernel reports such
+    /// a failure on the descriptor of the active segment, so this only asks there.
     ///
     /// # Errors
     /// As [`Log::sync`].
     pub fn synced_with_all(&mut self) -> Result<(), Error> {
         let active = &self.segments.active;
-        let has_more = !active.buffer.is_empty() || self.has_background();
-        if !self.health.takes_appends() || has_more || self.marks.synced() == self.marks.written() {
+        let needs_own_sync = !active.buffer.is_empty() || self.has_background();
+        // `synced` is the durable end without the records that only the broker's journal has.
+        let was_synced_before = self.marks.synced() == self.marks.written();
+        if !self.health.takes_appends() || needs_own_sync || was_synced_before {
+            // The ordinary sync handles all three: it refuses, does the work, or returns at once.
             return self.sync();
         }
         let from = self.marks.synced().position_in(active.base);
@@ -89,8 +108,8 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Call this if a sync of the whole file system has failed. The partition is read-only from here
-    /// on. Returns the error that its own sync would have given.
+    /// Call this if a sync of the whole file system has failed. Makes the partition read-only, and
+    /// returns the error for the appends that were waiting for the sync.
     pub fn sync_failed(&mut self, error: &io::Error) -> Error {
         if !self.health.takes_appends() {
             return self.refusal();
@@ -99,15 +118,22 @@ impl<F: Fs> Log<F> {
         Error::io("syncfs", &self.dir)(io::Error::new(error.kind(), error.to_string()))
     }
 
-    /// Raises the high watermark to the written end, or under `--fsync always` to the durable one.
-    /// The broker calls this after the flush of a turn.
+    /// Raises the high watermark: to the durable end under `--fsync always`, and otherwise to the
+    /// written end. The broker calls this in each turn, after it has written and synced.
     pub fn publish(&mut self) {
-        // The turn in which a log fails refuses what is not durable, under every policy.
-        let stricter = self.has_failed().then_some(FsyncPolicy::Always);
+        // When a log fails, the appends of that turn get an error unless they are durable. Readers
+        // must not see those records, whatever the policy.
+        let policy = if self.has_failed() {
+            FsyncPolicy::Always
+        } else {
+            self.context.fsync
+        };
+        // Reads skip the checksums of recently published records (`trust.rs`).
         let now_ms = self.context.turn_ms.get();
         self.trust.recent.note(self.high_watermark(), now_ms);
-        self.marks.publish(stricter.unwrap_or(self.context.fsync));
+        self.marks.publish(policy);
         let high_watermark = self.high_watermark();
+        // The last stable offset passes a transaction once its marker is visible.
         self.producers.transactions.publish(high_watermark);
     }
 }

@@ -1,7 +1,15 @@
-//! Truncates the torn write that recovery found at the end of the active segment.
+//! Removes the *torn write* that recovery found at the end of the active segment: the incomplete
+//! batches that a crash in the middle of a write leaves behind.
 //!
-//! The bytes are first copied to a `.torn` file. No append is accepted until the copy and then the
-//! truncation are durable.
+//! Recovery only records where the torn write begins, in `Log::pending_cut`. The log accepts no
+//! append until these steps are done, each durable before the next begins:
+//!
+//! 1. [`copy_torn_write`] *quarantines* the bytes: it copies them to a `.torn` file, where an
+//!    operator can inspect them.
+//! 2. [`truncate`] removes them from the segment.
+//! 3. [`resume_appends`] clears `pending_cut`.
+//!
+//! [`Log::cut_pending`] takes the steps for one log, and [`sync_opened`] for all logs at startup.
 
 #![forbid(unsafe_code)]
 
@@ -21,9 +29,18 @@ use crate::storage::segment::salvage::has_intact_entries;
 /// Milliseconds until a copy that found the disk full is tried again.
 const RETRY_MS: i64 = 1000;
 
+/// Who makes a step durable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syncs {
+    /// The step syncs its own files.
+    Itself,
+    /// The caller syncs the whole file system afterwards.
+    ByCaller,
+}
+
 impl<F: Fs> Log<F> {
-    /// Truncates the torn write, if there is one. On a full disk nothing changes, and a later
-    /// append tries again.
+    /// Quarantines and truncates the torn write, if there is one. If the disk has no room for the
+    /// copy, nothing changes, and a later append tries again.
     ///
     /// # Errors
     /// `Io`.
@@ -31,15 +48,18 @@ impl<F: Fs> Log<F> {
         if self.pending_cut.is_none() {
             return Ok(());
         }
-        copy_torn_write(self, now_ms, true)?;
-        truncate(self, true)?;
+        copy_torn_write(self, now_ms, Syncs::Itself)?;
+        truncate(self, Syncs::Itself)?;
         resume_appends(self, now_ms)
     }
 }
 
-/// Makes durable what startup has changed in these logs, and truncates their torn writes. Each log
-/// by itself would need several syncs; together they need two. Failures are logged, and an append
-/// then tries again or is refused.
+/// Makes durable what startup has changed in these logs, and quarantines and truncates their torn
+/// writes.
+///
+/// Each log by itself would need several syncs. Together they need two syncs of the file system:
+/// one after all copies, and one after all truncations. A failure is logged, and the next append to
+/// that log tries again or is refused.
 pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, now_ms: i64) {
     let sync_all = |logs: &mut [&mut Log<F>]| {
         if let Err(error) = fs.sync_all(data_dir) {
@@ -54,80 +74,97 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
         }
         result.is_ok()
     };
-    let is_copied: Vec<bool> = logs
-        .iter_mut()
-        .map(|log| log.pending_cut.is_some() && succeeds(copy_torn_write(log, now_ms, false)))
-        .collect();
-    sync_all(&mut logs);
-    let torn = logs.into_iter().zip(is_copied);
-    let mut torn: Vec<_> = torn
-        .filter_map(|(log, is_copied)| is_copied.then_some(log))
-        .collect();
-    torn.retain_mut(|log| log.health.takes_appends() && succeeds(truncate(log, false)));
-    if !torn.is_empty() {
-        sync_all(&mut torn);
+
+    let mut is_copied = vec![false; logs.len()];
+    for (log, is_copied) in logs.iter_mut().zip(&mut is_copied) {
+        if log.pending_cut.is_some() {
+            *is_copied = succeeds(copy_torn_write(log, now_ms, Syncs::ByCaller));
+        }
     }
-    for log in torn {
+    sync_all(&mut logs);
+
+    let mut truncated = Vec::new();
+    for (log, is_copied) in logs.into_iter().zip(is_copied) {
+        // A failed sync has made the log read-only, and its copy may not be durable.
+        if is_copied && log.health.takes_appends() {
+            let result = truncate(log, Syncs::ByCaller);
+            if succeeds(result) {
+                truncated.push(log);
+            }
+        }
+    }
+    if !truncated.is_empty() {
+        sync_all(&mut truncated);
+    }
+
+    for log in truncated {
         if log.health.takes_appends() {
             succeeds(resume_appends(log, now_ms));
         }
     }
 }
 
-/// Without `syncs`, the caller makes the copy durable.
-fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: bool) -> Result<(), Error> {
+/// Step 1: copies the torn write to a `.torn` file.
+fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result<(), Error> {
     let label = log.label();
     let Some(cut) = &mut log.pending_cut else {
         return Ok(());
     };
     let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
     let copied = if cut.tried_ms.is_some_and(is_recent) {
-        // An attempt copies until the disk is full, which is too slow for each append.
+        // The last attempt has only just failed. An attempt copies until the disk is full, which is
+        // too slow to repeat for each append.
         Err(io::ErrorKind::StorageFull.into())
     } else {
         cut.tried_ms = Some(now_ms);
         let (context, segment) = (&*log.context, (&*log.dir, log.segments.active.base));
         let file = log.segments.active.log.get();
-        file.and_then(|file| quarantine(context, &label, segment, &file, cut.position, syncs))
+        let must_sync = syncs == Syncs::Itself;
+        file.and_then(|file| quarantine(context, &label, segment, &file, cut.position, must_sync))
     };
     copied.map_err(|error| log.active_error("quarantine the torn write", error))
 }
 
-/// Call it once the copy is durable.
-fn truncate<F: Fs>(log: &mut Log<F>, syncs: bool) -> Result<(), Error> {
+/// Step 2: truncates the segment where the torn write begins. The copy must be durable. A failure
+/// makes the log read-only.
+fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
     let Some(cut) = log.pending_cut else {
         return Ok(());
     };
     let file = &log.segments.active.log;
-    let result = file.set_len(cut.position);
-    let result = result.and_then(|()| if syncs { file.sync_data() } else { Ok(()) });
+    let result = file.set_len(cut.position).and_then(|()| match syncs {
+        Syncs::Itself => file.sync_data(),
+        Syncs::ByCaller => Ok(()),
+    });
     if let Err(error) = &result {
         log.turn_read_only("truncate a torn write", error);
     }
     result.map_err(|error| log.active_error("cut", error))
 }
 
-/// Call it once the truncation is durable.
+/// Step 3: lets the log accept appends again. The truncation must be durable.
 fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
     log.pending_cut = None;
     if log.segments.active.must_roll {
+        // Nothing may be appended to this segment, for example because it has other damage.
         log.roll(now_ms)?;
     }
     Ok(())
 }
 
-/// Copies a segment from `position` on to a new `.torn` file, durably with `syncs`. The broker
-/// never reads that file.
+/// Copies the `.log` file of the segment at `base`, from `position` to its end, to a new `.torn`
+/// file in `dir`. With `must_sync`, the copy is durable on return. The broker never reads it again.
 ///
-/// Intact records in it may have been acknowledged, if the disk has damaged a synced sector. The
-/// file's name records that it has some.
+/// The copied bytes may include intact records. Those may have been acknowledged, if the cause was
+/// a disk that damaged a synced sector. The file is then named `.intact.torn`, and the broker warns
+/// about it.
 pub(in crate::storage) fn quarantine<F: Fs>(
     context: &LogContext<F>,
     label: &str,
     (dir, base): (&Path, i64),
     log: &F::File,
     position: u64,
-    syncs: bool,
+    must_sync: bool,
 ) -> io::Result<()> {
     let (fs, length) = (&context.fs, log.len()?);
     if length <= position {
@@ -137,13 +174,14 @@ pub(in crate::storage) fn quarantine<F: Fs>(
     let suffix = if has_records { INTACT_TORN } else { "torn" };
     let (path, file) = create_beside(fs, dir, base, suffix)?;
     let copied = copy(log, &file, position..u64::MAX).and_then(|bytes| {
-        if syncs {
+        if must_sync {
             file.sync_data()?;
             fs.sync_dir(dir)?;
         }
         Ok(bytes)
     });
     drop(file);
+    // An incomplete copy is deleted.
     let bytes = copied.or_else(|error| fs.remove_file(&path).and(Err(error)))?;
     log::warn!(
         "{label}: cut {} at position {position} of {base:020}.log, kept in {}",

@@ -1,4 +1,13 @@
-//! Which records of a log may be sent without another check.
+//! Remembers which records of a log can be sent to a consumer without verifying their checksums.
+//!
+//! The broker verifies stored batches before it sends them, so that damage on the disk never
+//! reaches a client (`read/check.rs`). A read can skip that work for two kinds of records:
+//!
+//! - [`Recent`]: records that were appended in the last 30 to 60 seconds, and verified then.
+//! - [`ChecksAhead`]: older records that were verified in the background a moment ago, because a
+//!   consumer was expected to fetch them next (`read/check_ahead.rs`).
+//!
+//! This file only keeps the state, and reads nothing.
 
 use std::ops::Range;
 
@@ -6,56 +15,72 @@ use crate::storage::context::UNKNOWN_MS;
 use crate::storage::segment::offset_lookup::Found;
 use crate::storage::segment::range::CHECK_BYTES_MAX;
 
+/// The length of the periods into which [`Recent`] divides the wall clock.
 const PERIOD_MS: u64 = 30_000;
 
+/// Both kinds of trusted records of one log.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Trust {
     pub(in crate::storage) recent: Recent,
     pub(in crate::storage) ahead: ChecksAhead,
 }
 
-/// What one turn checks. A shorter range is left to its read.
+/// How much a check ahead verifies in one iteration of the event loop. A read that is expected to
+/// be shorter gets no check ahead, and verifies its own batches.
 pub(in crate::storage) const SLICE_BYTES: u64 = 256 << 10;
 
+/// A check ahead expires this long after it was planned, because the disk may change afterwards.
 const VALID_MS: u64 = 5000;
 
-/// The number of readers of one log that do not displace each other.
+/// A log keeps at most this many checks ahead, one for each reader. A further one evicts the
+/// oldest.
 const READERS_MAX: usize = 8;
 
-/// The check of one reader's expected next read.
+/// A *check ahead*: the progress in verifying the batches that one reader is expected to fetch
+/// next.
+///
+/// `bytes` starts as an empty range at the position of that fetch, and grows until it reaches
+/// `stop`.
 #[derive(Debug, Clone)]
 pub(in crate::storage) struct CheckAhead {
+    /// The base offset of the segment.
     pub(in crate::storage) base: i64,
-    /// The intact batches so far.
+    /// The positions in the segment of the batches that have been verified so far.
     pub(in crate::storage) bytes: Range<u64>,
+    /// The offsets of those batches.
     pub(in crate::storage) offsets: Range<i64>,
     /// The position at which the check ends.
     pub(in crate::storage) stop: u64,
+    /// The wall clock when the check was created.
     planned_ms: u64,
 }
 
 impl CheckAhead {
+    /// Whether there are bytes left to verify.
     pub(in crate::storage) fn is_pending(&self) -> bool {
         self.bytes.end < self.stop
     }
 
+    /// Whether the check has not expired.
     fn is_current(&self, now_ms: u64) -> bool {
         now_ms.abs_diff(self.planned_ms) < VALID_MS
     }
 
+    /// Whether a read can rely on the check: it has verified something, and has not expired.
     fn is_usable(&self, now_ms: u64) -> bool {
         !self.bytes.is_empty() && self.is_current(now_ms)
     }
 }
 
-/// The checks of one log, oldest first.
+/// The checks ahead of one log, oldest first.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct ChecksAhead {
     pub(in crate::storage) checks: Vec<CheckAhead>,
 }
 
 impl ChecksAhead {
-    /// Expects a read of these bytes, which begin at `offset`.
+    /// Plans a check for an expected read of `bytes` in the segment at `base`, whose first batch
+    /// begins at `offset`. It does nothing for a read of less than [`SLICE_BYTES`].
     pub(in crate::storage) fn expect(
         &mut self,
         base: i64,
@@ -68,7 +93,7 @@ impl ChecksAhead {
         }
     }
 
-    /// Returns the index of the new check.
+    /// Adds a check that has verified nothing yet, and returns its index in `checks`.
     fn add(&mut self, base: i64, bytes: Range<u64>, offset: i64, now_ms: u64) -> usize {
         if self.checks.len() == READERS_MAX {
             self.checks.remove(0);
@@ -83,7 +108,9 @@ impl ChecksAhead {
         self.checks.len() - 1
     }
 
-    /// The index of the check from `first` up to the position `stop`, which is added or extended.
+    /// Makes sure that there is a check that begins with the batch `first` and ends at the position
+    /// `stop`, and returns its index in `checks`. An existing check keeps its progress. Expired
+    /// checks are dropped.
     pub(in crate::storage) fn add_or_extend(
         &mut self,
         first: &Found,
@@ -105,12 +132,13 @@ impl ChecksAhead {
         index
     }
 
+    /// The index of the check that begins at exactly this position of the segment at `base`.
     fn index_of(&self, base: i64, position: u64) -> Option<usize> {
         let is_there = |check: &CheckAhead| (check.base, check.bytes.start) == (base, position);
         self.checks.iter().position(is_there)
     }
 
-    /// Whether the batch that begins at this offset has been checked.
+    /// Whether a usable check begins at exactly this offset, so that the batch there is verified.
     #[inline]
     pub(in crate::storage) fn has_checked(&self, offset: i64, now_ms: u64) -> bool {
         let is_checked =
@@ -118,7 +146,9 @@ impl ChecksAhead {
         self.checks.iter().any(is_checked)
     }
 
-    /// The position and offset up to which the batches from `position` on have been checked.
+    /// Removes the check that begins at `position`, because each check serves only one read.
+    /// Returns the position and the offset after its last verified batch; `None` if there is no
+    /// usable check.
     pub(in crate::storage) fn take(
         &mut self,
         base: i64,
@@ -130,22 +160,30 @@ impl ChecksAhead {
         check.is_usable(now_ms).then_some(end)
     }
 
-    /// Call this when a segment is removed or replaced.
+    /// Drops all checks. Call this when a segment is removed or replaced, which invalidates
+    /// positions.
     pub(in crate::storage) fn clear(&mut self) {
         self.checks.clear();
     }
 }
 
-/// The records of the last 30 to 60 seconds, which their append has just checked.
+/// Finds the records that were published in the last 30 to 60 seconds, without storing a time for
+/// each.
 ///
-/// Two marks rotate with the wall clock. A step of that clock only causes more checks.
+/// The wall clock is divided into periods of 30 seconds, and the records of the current and the
+/// previous period count as recent. So two offsets are enough. For example, a record that is
+/// published at 12:00:10 is recent until 12:01:00.
+///
+/// A jump of the wall clock only makes records lose their trust early, which causes more checks.
+/// The offset `i64::MAX` means that no record is recent.
 #[derive(Debug)]
 pub(in crate::storage) struct Recent {
-    /// The period of the last publication.
+    /// The number of the period in which [`Recent::note`] was last called.
     period: u64,
-    /// The first offset of that period.
+    /// The first offset that was published in `period`.
     newer: i64,
-    /// The first offset of the period before it.
+    /// The first offset that was published in the period before; the same as `newer` if there is
+    /// none.
     older: i64,
 }
 
@@ -160,7 +198,8 @@ impl Default for Recent {
 }
 
 impl Recent {
-    /// Notes that the records from `offset` on are published at this time or later.
+    /// Records that the offsets from `offset` on are published at `now_ms` or later. The log calls
+    /// this with its high watermark, just before it raises it.
     #[inline]
     pub(super) fn note(&mut self, offset: i64, now_ms: u64) {
         let period = now_ms / PERIOD_MS;
@@ -170,9 +209,10 @@ impl Recent {
         }
     }
 
-    /// The offset from which all records are recent.
+    /// The offset from which all records are recent; `i64::MAX` if none is.
     #[inline]
     pub(in crate::storage) fn first_offset(&self, now_ms: u64) -> i64 {
+        // The number of periods that have begun since the last publication.
         match (now_ms / PERIOD_MS).wrapping_sub(self.period) {
             0 => self.older,
             1 => self.newer,

@@ -1,7 +1,13 @@
-//! Undoes an append of several single records that has failed after a roll.
+//! Undoes an append of several records that has failed halfway, possibly after rolling the log.
 //!
-//! The line protocol stores such records all or none, and they may span segments. A Kafka batch
-//! never spans a roll, so it needs none of this.
+//! The broker's text protocol (the line protocol) can append several single records as one unit,
+//! which must be stored completely or not at all. Unlike a Kafka batch, such a unit can span
+//! segments. So `append.rs` takes a [`Savepoint`] first, and restores it if any write or roll
+//! fails.
+//!
+//! For example, an append of offsets 90 to 119 begins in segment 0, rolls at offset 100, and then
+//! fails. Restoring deletes segment 100, truncates segment 0 to offset 90, and makes it the active
+//! segment again.
 
 use std::io;
 
@@ -11,18 +17,23 @@ use crate::format::Layout;
 use crate::fs::{Fs, OpenMode};
 use crate::storage::segment::active::{Active, Extent};
 
-/// The state of the log before such an append.
+/// The end of the log before such an append.
 #[derive(Debug)]
 pub(in crate::storage) struct Savepoint {
+    /// The base offset of the segment that was active. The next three fields describe that segment.
     pub(super) base: i64,
+    /// The sizes of its files, and its timestamps.
     extent: Extent,
+    /// Its record format.
     layout: Layout,
+    /// Whether it was closed to further appends.
     must_roll: bool,
+    /// The log end offset.
     next_offset: i64,
 }
 
 impl<F: Fs> Log<F> {
-    /// The state of the log now. The write buffer is empty.
+    /// Records the current end of the log. The write buffer must be empty.
     pub(in crate::storage) fn savepoint(&self) -> Savepoint {
         Savepoint {
             base: self.segments.active.base,
@@ -33,12 +44,12 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Removes the segments that were created since the savepoint, newest first, and makes its segment
-    /// the active one again, truncated.
-    pub(in crate::storage) fn go_back(&mut self, savepoint: &Savepoint, now_ms: i64) {
+    /// Discards everything that was appended since the savepoint. If the files cannot be restored,
+    /// the log becomes read-only; its end offset goes back in either case.
+    pub(in crate::storage) fn restore_savepoint(&mut self, savepoint: &Savepoint, now_ms: i64) {
         self.segments.active.open_batch = None;
         self.segments.active.buffer.clear();
-        if let Err(error) = self.reopen_savepoint(savepoint, now_ms) {
+        if let Err(error) = self.restore_files(savepoint, now_ms) {
             self.turn_read_only("rolling back a failed batch", &error);
         }
         self.marks.cut_back(Mark {
@@ -48,45 +59,58 @@ impl<F: Fs> Log<F> {
         });
     }
 
-    fn reopen_savepoint(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
-        let end = self.marks.written().offset;
-        if !self.health.takes_appends() && end > self.segments.active.base {
-            // A failed roll may have left its segment.
-            self.remove_segment(end)?;
+    /// Deletes the segments that were created since the savepoint, and truncates the savepoint's
+    /// segment and makes it the active one.
+    fn restore_files(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
+        let written_offset = self.marks.written().offset;
+        if !self.health.takes_appends() && written_offset > self.segments.active.base {
+            // The log may be read-only because a failed roll could not delete the segment that it
+            // had begun to create at this offset. Try again.
+            self.remove_segment(written_offset)?;
             self.context.fs.sync_dir(&self.dir)?;
         }
         if self.segments.active.base == savepoint.base {
+            // No roll has succeeded, so a truncation is enough.
             return self
                 .segments
                 .active
                 .cut_back(savepoint.extent, &self.config);
         }
-        let handle = self.unsynced.take_from(savepoint.base);
+
+        // Prefer the descriptor that wrote the segment, if it still waits for its sync: the kernel
+        // may report a failed write only there.
+        let unsynced_file = self.unsynced.take_from(savepoint.base);
         let files = &self.context.files;
-        let log = match handle {
-            Some(log) => log,
+        let log_file = match unsynced_file {
+            Some(file) => file,
             None => Active::open_log(files, &self.dir, savepoint.base, OpenMode::Write)?,
         };
         let times = self.segments.append_times();
         let last_append_ms = times.get(savepoint.base).unwrap_or(now_ms);
-        // Whatever fails from here on, readers go on with what is left of the segment.
+
+        // Shorten the segment in memory first, while it still counts as sealed. If a later step
+        // fails, readers can then go on reading it up to the savepoint.
         self.context.handles.forget(self.id, savepoint.base);
         let bytes = savepoint.extent.bytes;
         self.segments.insert(savepoint.base, bytes, last_append_ms);
-        // Later segments go first, so that an error or a crash leaves no gap.
-        let opened = self.segments.sealed_bases(savepoint.base + 1..);
-        for base in opened.into_iter().chain([self.segments.active.base]).rev() {
+
+        // Delete the newest segment first, so that an error or a crash leaves no gap in the log.
+        let mut new_bases = self.segments.sealed_bases(savepoint.base + 1..);
+        new_bases.push(self.segments.active.base);
+        for base in new_bases.into_iter().rev() {
             self.forget_segment(base);
             self.remove_segment(base)?;
         }
         self.context.fs.sync_dir(&self.dir)?;
-        log.set_len(bytes)?;
-        log.sync_data()?;
+
+        // Truncate the segment, and reopen it for appends.
+        log_file.set_len(bytes)?;
+        log_file.sync_data()?;
         self.segments.active = Active::open(
             &self.context.files,
             &self.dir,
             savepoint.base,
-            log,
+            log_file,
             &self.config,
             savepoint.extent,
             savepoint.layout,

@@ -1,7 +1,19 @@
-//! Syncs that rolls leave for later, under `never` and `<n>ms`. When appends are synced is the broker's decision, by [`Log::sync`].
+//! Syncs what a roll has left unsynced, under `--fsync never` and `--fsync <n>ms`.
 //!
-//! [`Log::background`] syncs a sealed segment beside the event loop, because its bytes may not be on the disk yet. [`Log::sync`], which
-//! `<n>ms` calls soon, does so at once.
+//! Under these policies a roll does not wait for the disk, since that would block the event loop.
+//! It leaves two jobs in [`Unsynced`], which are done in this order:
+//!
+//! 1. Sync the partition's directory. Until then, a power cut can take the new segment's files,
+//!    even if their contents were synced.
+//! 2. Sync the sealed segment's `.log` file and indexes. The log's durable end, and with it the
+//!    recovery point, then moves to the end of that segment.
+//!
+//! [`Log::background`] runs one job at a time on other threads. [`Log::sync`], which the broker
+//! calls periodically under `<n>ms`, cannot wait for that, and does the remaining jobs on the event
+//! loop with [`Log::sync_directory`] and [`Log::sync_oldest`].
+//!
+//! A roll also changes the file `append-times`, which says when each sealed segment was last
+//! appended to, for retention. That file may lag behind the log, and is written along with job 1.
 
 #![forbid(unsafe_code)]
 
@@ -20,66 +32,72 @@ use crate::storage::names::{APPEND_TIMES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
 
-/// A sealed segment whose bytes were not synced at the roll. It keeps the files that wrote them: only there a failed writeback is
-/// reported.
+/// A sealed segment that has not been synced yet.
 #[derive(Debug)]
 pub(in crate::storage) struct UnsyncedSegment<F: Fs> {
+    /// The segment as it was while active. It keeps the descriptors that wrote it, because the
+    /// kernel reliably reports a failed write only on those.
     pub(in crate::storage) files: Active<F>,
-    /// The base of the segment behind it.
+    /// The base offset of the next segment, which is this segment's end offset.
     pub(in crate::storage) next_base: i64,
 }
 
-/// A sync beside the event loop.
+/// A sync that is running on other threads.
 #[derive(Debug)]
 enum Syncing {
-    /// Of so many new names, with the times of last appends.
-    Names(usize, Task<Result<(), Error>>),
-    /// Of the sealed segment with that base: of its log, and of its indexes.
-    Segment(
-        i64,
-        Task<Vec<io::Result<()>>>,
-        Task<Result<FailedIndexes, Error>>,
-    ),
+    /// Job 1: the directory, followed by a write of `append-times`.
+    Directory {
+        /// How many new segments the sync covers. More may be created while it runs.
+        new_segments: usize,
+        task: Task<Result<(), Error>>,
+    },
+    /// Job 2: the `.log` file and the indexes of the sealed segment at `base`.
+    Segment {
+        base: i64,
+        log: Task<Vec<io::Result<()>>>,
+        indexes: Task<Result<FailedIndexes, Error>>,
+    },
 }
 
-/// What waits for a sync, and the sync that is under way.
+/// The syncs that a log's rolls have left to do.
 #[derive(Debug)]
 pub(in crate::storage) struct Unsynced<F: Fs> {
-    /// Oldest first.
+    /// The sealed segments that need a sync, oldest first.
     pub(super) segments: VecDeque<UnsyncedSegment<F>>,
-    /// How many new segments have names that a power cut may take.
-    names: usize,
+    /// How many segments were created since the directory was last synced.
+    new_segments: usize,
     syncing: Option<Syncing>,
-    /// A background write of `append-times`.
-    times: Option<Task<()>>,
+    /// A background write of `append-times` that is not part of a directory sync.
+    append_times_write: Option<Task<()>>,
 }
 
 impl<F: Fs> Default for Unsynced<F> {
     fn default() -> Self {
         Self {
             segments: VecDeque::new(),
-            names: 0,
+            new_segments: 0,
             syncing: None,
-            times: None,
+            append_times_write: None,
         }
     }
 }
 
 impl<F: Fs> Unsynced<F> {
-    /// Adds a segment that was just sealed; the name of the one behind it is new.
+    /// Records both jobs of a roll: `files` was sealed, and a segment was created at `next_base`.
     pub(super) fn push(&mut self, files: Active<F>, next_base: i64) {
-        self.names += 1;
+        self.new_segments += 1;
         self.segments
             .push_back(UnsyncedSegment { files, next_base });
     }
 
-    /// The segment is taken out or replaced: its bytes need no sync.
+    /// Drops a segment that needs no sync any more, because it was removed from the log.
     pub(super) fn forget(&mut self, base: i64) {
         self.segments.retain(|segment| segment.files.base != base);
     }
 
-    /// Removes the segments from `base` on, which a failed batch sealed. Gives the log of the oldest: the batch began there, and that handle
-    /// may know of a failed writeback.
+    /// Drops the segments from `base` on, because their rolls are being undone (`undo.rs`). Returns
+    /// the `.log` file of the oldest, which becomes the active segment again, and whose descriptor
+    /// may still have a failed write to report.
     pub(super) fn take_from(&mut self, base: i64) -> Option<SegmentFile<F>> {
         let kept = self
             .segments
@@ -88,26 +106,28 @@ impl<F: Fs> Unsynced<F> {
         oldest.map(|segment| segment.files.log)
     }
 
-    /// Gives all segments up: after a failed sync a later one succeeds, whatever was lost.
+    /// Drops all pending segment syncs. After one sync has failed, another would prove nothing: it
+    /// can succeed although the data is lost.
     pub(in crate::storage) fn give_up(&mut self) {
         self.syncing = None;
         self.segments.clear();
     }
 
-    pub(super) fn wait_for_times(&mut self) {
-        if let Some(write) = self.times.take() {
+    /// Blocks until the background write of `append-times` has finished, if there is one.
+    pub(super) fn wait_for_append_times(&mut self) {
+        if let Some(write) = self.append_times_write.take() {
             write.wait();
         }
     }
 
-    /// Releases the thread that has written `append-times`.
+    /// Releases the thread that wrote `append-times`, if it has finished.
     pub(in crate::storage) fn release_finished(&mut self) {
-        self.times.take_if(Task::is_over);
+        self.append_times_write.take_if(Task::is_over);
     }
 
-    /// Does not wait for the sync of a segment: the log is being deleted.
-    pub(super) fn leave(&mut self) {
-        if let Some(Syncing::Segment(_, log, indexes)) = self.syncing.take() {
+    /// Abandons a running segment sync, so that deleting the log does not wait for it.
+    pub(super) fn detach_sync(&mut self) {
+        if let Some(Syncing::Segment { log, indexes, .. }) = self.syncing.take() {
             log.leave();
             indexes.leave();
         }
@@ -115,8 +135,12 @@ impl<F: Fs> Unsynced<F> {
 }
 
 impl<F: Fs> Log<F> {
-    /// A slice of background work: begins the sync of new names or of one sealed segment, or takes the result of the sync before. Returns whether
-    /// there is more to do now; without a free descriptor it waits for another time. A failed sync makes the partition read-only.
+    /// Advances the syncs that rolls have left to do, without waiting for the disk: starts the next
+    /// one, or handles the result of one that has finished. A failed sync makes the partition
+    /// read-only.
+    ///
+    /// Returns whether the caller should call again soon. It returns false if no file descriptor is
+    /// free, and the sync is then left for a later call.
     pub fn background(&mut self) -> bool {
         if !self.health.takes_appends() {
             self.unsynced.give_up();
@@ -137,28 +161,35 @@ impl<F: Fs> Log<F> {
         self.has_background()
     }
 
-    /// Begins the next sync, if one is needed.
+    /// Starts the next job on other threads; `None` if there is none.
     fn begin_sync(&mut self) -> Option<Syncing> {
         let (fs, dir) = (&self.context.fs, self.dir.clone());
-        if self.unsynced.names > 0 {
-            self.unsynced.wait_for_times();
-            let times = self.segments.append_times().text();
-            let work = fs.spawn(move |fs| sync_names(fs, &dir, &times));
-            return Some(Syncing::Names(self.unsynced.names, work));
+        let new_segments = self.unsynced.new_segments;
+        if new_segments > 0 {
+            self.unsynced.wait_for_append_times();
+            let append_times = self.segments.append_times().text();
+            let task = fs.spawn(move |fs| {
+                fs.sync_dir(&dir).map_err(Error::io("fsync", &dir))?;
+                write_append_times_file(fs, &dir, &append_times);
+                Ok(())
+            });
+            return Some(Syncing::Directory { new_segments, task });
         }
-        let files = &self.unsynced.segments.front()?.files;
-        let base = files.base;
-        let log = fs.spawn_syncs(vec![files.log.background_sync(Vec::new())]);
+        let oldest = &self.unsynced.segments.front()?.files;
+        let base = oldest.base;
+        let log = fs.spawn_syncs(vec![oldest.log.background_sync(Vec::new())]);
         let indexes = fs.spawn(move |fs| sync_index_files(fs, &dir, base));
-        Some(Syncing::Segment(base, log, indexes))
+        Some(Syncing::Segment { base, log, indexes })
     }
 
-    /// Whether [`Log::background`] only has to wait for the disk.
+    /// Polls the sync that [`Log::background`] has started, and returns whether it is still
+    /// running.
     pub fn is_syncing(&mut self) -> bool {
         match &mut self.unsynced.syncing {
-            Some(Syncing::Names(_, work)) => !work.is_over(),
-            Some(Syncing::Segment(_, log, indexes)) => {
-                [log.is_over(), indexes.is_over()].contains(&false)
+            Some(Syncing::Directory { task, .. }) => !task.is_over(),
+            Some(Syncing::Segment { log, indexes, .. }) => {
+                let (is_log_done, are_indexes_done) = (log.is_over(), indexes.is_over());
+                !(is_log_done && are_indexes_done)
             }
             None => false,
         }
@@ -166,101 +197,122 @@ impl<F: Fs> Log<F> {
 
     /// Whether [`Log::background`] has something to do.
     pub fn has_background(&self) -> bool {
-        let has_names = self.unsynced.names > 0 && self.health.takes_appends();
-        has_names || !self.unsynced.segments.is_empty()
+        let needs_directory_sync = self.unsynced.new_segments > 0 && self.health.takes_appends();
+        needs_directory_sync || !self.unsynced.segments.is_empty()
     }
 
-    /// Takes note of what the syncs met that closed files at rest.
+    /// Checks whether a sync has failed while one of the log's files was being closed.
+    ///
+    /// To save descriptors, the broker syncs and closes `.log` files that are idle ("at rest"). The
+    /// error of such a sync is kept with the file until this call collects it.
     ///
     /// # Errors
-    /// One failed: the partition is read-only, as after any failed sync.
+    /// Such a sync has failed. The partition is read-only, as after any failed sync.
     pub fn note_rest(&mut self) -> Result<(), Error> {
         let mut sealed = self
             .unsynced
             .segments
             .iter()
             .map(|segment| &segment.files.log);
-        let closed = self.segments.active.log.tell_failure();
-        let closed = closed.and_then(|()| sealed.try_for_each(SegmentFile::tell_failure));
-        self.check_data_sync(closed)
+        let result = self
+            .segments
+            .active
+            .log
+            .tell_failure()
+            .and_then(|()| sealed.try_for_each(SegmentFile::tell_failure));
+        self.check_data_sync(result)
     }
 
-    /// Waits for a sync of names that was begun, if there is one.
-    fn finish_names_sync(&mut self) -> Result<(), Error> {
+    /// As [`Log::finish_sync`], but only if the running sync is that of the directory.
+    fn finish_directory_sync(&mut self) -> Result<(), Error> {
         match self.unsynced.syncing {
-            Some(Syncing::Names(..)) => self.finish_sync(),
+            Some(Syncing::Directory { .. }) => self.finish_sync(),
             _ => Ok(()),
         }
     }
 
-    /// Waits for the sync that is under way, if there is one.
+    /// Blocks until the running sync has finished, if there is one, and handles its result.
     fn finish_sync(&mut self) -> Result<(), Error> {
         match self.unsynced.syncing.take() {
             None => Ok(()),
-            Some(Syncing::Names(names, work)) => match work.wait() {
-                // The loop has a descriptor set aside.
-                Err(error) if error.is_out_of_descriptors() => self.sync_names(),
+            Some(Syncing::Directory { new_segments, task }) => match task.wait() {
+                // Try again on the event loop, which has a descriptor in reserve.
+                Err(error) if error.is_out_of_descriptors() => self.sync_directory(),
                 result => {
-                    self.check_sync(result)?;
-                    self.unsynced.names = self.unsynced.names.saturating_sub(names);
+                    self.check_directory_sync(result)?;
+                    let remaining = self.unsynced.new_segments.saturating_sub(new_segments);
+                    self.unsynced.new_segments = remaining;
                     Ok(())
                 }
             },
-            Some(Syncing::Segment(base, log, indexes)) => {
+            Some(Syncing::Segment { base, log, indexes }) => {
                 let path = segment_file(&self.dir, base, "log");
                 for result in log.wait() {
-                    result
-                        .inspect_err(|error| self.turn_read_only("a sync", error))
-                        .map_err(Error::io("fdatasync", &path))?;
+                    if let Err(error) = result {
+                        self.turn_read_only("a sync", &error);
+                        return Err(Error::io("fdatasync", &path)(error));
+                    }
                 }
                 if let Ok(failed_indexes) = indexes.wait() {
                     return self.note_segment_synced(base, failed_indexes);
                 }
-                // The open files need no new descriptor.
-                let front = self.unsynced.segments.front();
-                let is_there = front.is_some_and(|segment| segment.files.base == base);
-                if is_there { self.sync_oldest() } else { Ok(()) }
+                // The other thread found no free descriptor for the indexes. Sync the segment here,
+                // through the files that it still has open, unless it was removed meanwhile.
+                let oldest = self.unsynced.segments.front();
+                let is_still_waiting = oldest.is_some_and(|segment| segment.files.base == base);
+                if is_still_waiting {
+                    self.sync_oldest()
+                } else {
+                    Ok(())
+                }
             }
         }
     }
 
-    /// A segment was synced beside the loop. Retention or compaction may have taken it out since.
+    /// Completes job 2 after the background sync of the segment at `base`. There is nothing to do
+    /// if retention or compaction has removed that segment meanwhile.
     fn note_segment_synced(&mut self, base: i64, failed: FailedIndexes) -> Result<(), Error> {
-        let is_it = |segment: &mut UnsyncedSegment<F>| segment.files.base == base;
-        let Some(segment) = self.unsynced.segments.pop_front_if(is_it) else {
+        let has_base = |segment: &mut UnsyncedSegment<F>| segment.files.base == base;
+        let Some(segment) = self.unsynced.segments.pop_front_if(has_base) else {
             return Ok(());
         };
+        // If the file was closed meanwhile, the sync that closed it must have succeeded too.
         self.check_data_sync(segment.files.log.confirm_sync())?;
         self.drop_failed_indexes(base, failed);
         self.note_durable_below(segment.next_base);
         Ok(())
     }
 
-    /// Whether the names of all segments are durable. Begins the sync where they are not, and does not wait for it.
-    pub(in crate::storage) fn has_durable_names(&mut self) -> bool {
-        while self.unsynced.names > 0 {
+    /// Returns whether the directory entries of all segments are durable. If they are not, this
+    /// starts the directory sync, but does not wait for it.
+    pub(in crate::storage) fn poll_directory_sync(&mut self) -> bool {
+        while self.unsynced.new_segments > 0 {
             let has_more = self.background();
-            if self.is_syncing() || !has_more && self.unsynced.names > 0 {
+            // The log has become read-only, or no descriptor is free.
+            let is_stuck = !has_more && self.unsynced.new_segments > 0;
+            if self.is_syncing() || is_stuck {
                 return false;
             }
         }
         true
     }
 
-    /// Waits for work beside the loop that makes or renames files: whoever removes the directory next must find them all.
+    /// Blocks until no background task is creating or renaming files in the log's directory. Call
+    /// this before removing the directory, so that no file appears during the removal.
     ///
     /// # Errors
-    /// What that work met; the partition may be read-only then.
+    /// One of those tasks has failed. The partition may be read-only then.
     pub fn wait_for_names(&mut self) -> Result<(), Error> {
-        self.unsynced.wait_for_times();
-        self.finish_names_sync()?;
+        self.unsynced.wait_for_append_times();
+        self.finish_directory_sync()?;
         self.renames.wait_for_leaving();
         self.snapshots.wait();
         self.end_replacement()
     }
 
-    /// Turns the partition read-only after a failed sync. Without a descriptor nothing was tried, so nothing is lost.
-    fn check_sync<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {
+    /// Makes the partition read-only if a sync of its directory has failed. A lack of descriptors
+    /// is exempt: the sync was never tried then, so nothing is lost.
+    fn check_directory_sync<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {
         if let Err(error) = &result
             && !error.is_out_of_descriptors()
             && self.health.takes_appends()
@@ -270,37 +322,41 @@ impl<F: Fs> Log<F> {
         result
     }
 
-    /// Syncs the names of new segments: a segment's name is durable before its records are.
-    pub(in crate::storage) fn sync_names(&mut self) -> Result<(), Error> {
-        self.finish_names_sync()?;
-        if self.unsynced.names == 0 || !self.health.takes_appends() {
+    /// Does job 1 on the calling thread, if it is needed. A segment's directory entry must be
+    /// durable before its records count as durable.
+    pub(in crate::storage) fn sync_directory(&mut self) -> Result<(), Error> {
+        self.finish_directory_sync()?;
+        if self.unsynced.new_segments == 0 || !self.health.takes_appends() {
             return Ok(());
         }
         let synced = self.context.fs.sync_dir(&self.dir);
-        self.check_sync(synced.map_err(Error::io("fsync", &self.dir)))?;
-        self.unsynced.names = 0;
+        self.check_directory_sync(synced.map_err(Error::io("fsync", &self.dir)))?;
+        self.unsynced.new_segments = 0;
         self.write_append_times_if_due();
         Ok(())
     }
 
-    /// Writes `append-times` after a roll, unless that would cost much more than the roll.
+    /// Writes `append-times` after a roll. The file has a line for each segment, so it is skipped
+    /// for some rolls if rewriting it would cost much compared with the size of the sealed segment.
     pub(super) fn write_append_times_if_due(&mut self) {
         let times = self.segments.append_times();
-        if !times.count_roll(self.segments.last_sealed_bytes()) {
+        let is_due = times.count_roll(self.segments.last_sealed_bytes());
+        if !is_due {
             return;
         }
-        // An earlier write must not overtake this one.
-        self.unsynced.wait_for_times();
+        // An earlier write that finished after this one would bring back older contents.
+        self.unsynced.wait_for_append_times();
         if self.config.has_automatic_segments {
+            // Automatically sized segments (`sizing.rs`) roll too often to wait for the write.
             let (dir, text) = (self.dir.clone(), times.take_text());
-            let write = move |fs: &F| write_times(fs, &dir, &text);
-            self.unsynced.times = Some(self.context.fs.spawn(write));
+            let write = move |fs: &F| write_append_times_file(fs, &dir, &text);
+            self.unsynced.append_times_write = Some(self.context.fs.spawn(write));
         } else {
             self.write_append_times();
         }
     }
 
-    /// Writes `append-times`. A failure is no harm: the file may lag behind.
+    /// Writes `append-times` on the calling thread. A failure is only logged, as the file may lag.
     pub(in crate::storage) fn write_append_times(&self) {
         let times = self.segments.append_times();
         if let Err(error) = times.write(&self.context.checkpoints, &self.dir) {
@@ -308,9 +364,9 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Syncs the oldest sealed segment that waits for it, at once.
+    /// Does job 2 for the oldest unsynced segment on the calling thread, after job 1.
     pub(in crate::storage) fn sync_oldest(&mut self) -> Result<(), Error> {
-        self.sync_names()?;
+        self.sync_directory()?;
         let Some(segment) = self.unsynced.segments.pop_front() else {
             return Ok(());
         };
@@ -319,32 +375,28 @@ impl<F: Fs> Log<F> {
         }
         self.check_data_sync(segment.files.log.sync_data())?;
         self.drop_failed_indexes(segment.files.base, sync_indexes(&segment.files));
-        // A batch of this turn may continue in the next segment. If that sync fails, all of it is refused.
+        // Records above the high watermark may belong to an all-or-nothing append that continues in
+        // the next segment. If the sync of that segment fails, the whole append is refused, so its
+        // first part must not count as durable yet.
         if segment.next_base <= self.high_watermark() {
             self.note_durable_below(segment.next_base);
         }
         Ok(())
     }
 
+    /// Moves the durable end up to the offset `base`, and lets the recovery point follow.
     fn note_durable_below(&mut self, base: i64) {
-        if self.marks.note_durable_below(base) {
+        let has_moved = self.marks.note_durable_below(base);
+        if has_moved {
             self.advance_checkpoints();
         }
     }
 }
 
-/// Syncs new names, and writes the times of last appends.
-fn sync_names<F: Fs>(fs: &F, dir: &Path, times: &str) -> Result<(), Error> {
-    fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
-    write_times(fs, dir, times);
-    Ok(())
-}
-
-/// Writes `append-times` from another thread.
-fn write_times<F: Fs>(fs: &F, dir: &Path, times: &str) {
-    // The loop may be using `tmp`.
+/// Writes `append-times` from another thread. A failure is only logged, as the file may lag.
+fn write_append_times_file<F: Fs>(fs: &F, dir: &Path, times: &str) {
+    // The event loop may be using the usual temporary file, so this write has its own.
     let tmp = segment_file(dir, 0, "times.cleaned");
-    // A failure is no harm: the file may lag behind.
     if let Err(error) = replace_whole(fs, &tmp, &dir.join(APPEND_TIMES), times) {
         log::warn!("{error}");
     }

@@ -1,4 +1,13 @@
-//! Writes the buffer to the active segment, and has the kernel start to write it to the disk.
+//! Writes a log's buffered batches to its active segment, and starts their writeback.
+//!
+//! Appends only fill a write buffer in memory. The broker calls [`Log::write`] once in each *turn*
+//! (an iteration of its event loop), so that many appends share one system call. A buffer that
+//! fills up earlier is written at once, which is called a *spill*.
+//!
+//! A write only reaches the page cache. *Writeback* is the kernel's copying of those pages to the
+//! disk. Requesting it early promises nothing about durability, but leaves a later sync less to
+//! wait for. `Active::writeback_from` is the position in the segment up to which it has been
+//! requested.
 
 use super::Log;
 use crate::format::Layout;
@@ -7,15 +16,16 @@ use crate::storage::probe::FailedWrite;
 use crate::storage::segment::active::Active;
 use crate::storage::{Error, FsyncPolicy, LogContext};
 
-/// A buffer of this size is written at once. With the batch that exceeds it, it usually stays below 1 MiB.
+/// A buffer that reaches this size is spilled. It is a little below 1 MiB, so that the buffer
+/// usually stays within 1 MiB even with the batch that crosses the limit.
 pub(super) const WRITE_BUFFER_BYTES: usize = 960 * 1024;
 
 /// Writeback is requested in pieces of at least this size.
 const WRITEBACK_BYTES: u64 = 1024 * 1024;
 
-/// Under `--fsync never`, all logs together request one such piece in this time. Otherwise a producer
-/// that is faster than the disk would fill the disk's queue, and the next write might have to wait
-/// for the file system's metadata at the end of that queue.
+/// Under `--fsync never`, all logs together request one piece of [`WRITEBACK_BYTES`] in this time.
+/// Otherwise a producer that is faster than the disk would fill the disk's queue, and the next
+/// write might have to wait for the file system's metadata at the end of that queue.
 const WRITEBACK_MS: u64 = 10;
 
 /// The kernel writes whole pages.
@@ -25,24 +35,31 @@ impl<F: Fs> Log<F> {
     /// Writes the buffer to the files. It is cheap if the buffer is empty.
     ///
     /// # Errors
-    /// The contents of the buffer are lost, and the log end offset is back at [`Log::written_offset`].
+    /// The buffered records are lost, and the log end offset is back at [`Log::written_offset`].
     pub fn write(&mut self) -> Result<(), Error> {
         self.write_then(|_, _| {})
     }
 
-    /// [`Log::write`] that passes the bytes to `written` if it succeeds.
-    pub(super) fn write_then(&mut self, written: impl FnOnce(&Self, &[u8])) -> Result<(), Error> {
+    /// As [`Log::write`], and passes the written bytes to `on_written` if the write succeeds. The
+    /// broker's journal gets its copy that way.
+    pub(super) fn write_then(
+        &mut self,
+        on_written: impl FnOnce(&Self, &[u8]),
+    ) -> Result<(), Error> {
         if self.segments.active.buffer.is_empty() {
             return Ok(());
         }
+        // Single records may have been collected in a batch that still lacks its header.
         self.encoder().close_batch();
         let mut buffer = std::mem::take(&mut self.segments.active.buffer);
-        // Record format 2 gets all its checksums in one pass.
+        // In record format 2, the checksums of all buffered records are computed here, in one pass.
         self.segments.active.layout.seal(&mut buffer);
         let bytes = buffer.len() as u64;
-        let result = self
-            .write_batches(&buffer)
-            .inspect(|()| written(self, &buffer));
+        let result = self.write_batches(&buffer);
+        if result.is_ok() {
+            on_written(self, &buffer);
+        }
+        // The buffer goes back to the pool that all logs share.
         buffer.clear();
         self.context.give_buffer(buffer);
         if result.is_ok() {
@@ -51,6 +68,7 @@ impl<F: Fs> Log<F> {
             self.producer_state().confirm_write(bytes);
             pace_writeback(&mut self.segments.active, &self.context);
         } else {
+            // Take back the offsets, the producers' sequence numbers, and any partly written bytes.
             self.marks.drop_unwritten();
             self.producers.revert();
             if let Err(error) = self.segments.active.revert() {
@@ -60,24 +78,32 @@ impl<F: Fs> Log<F> {
         result
     }
 
+    /// Writes `batches` and their index entries at the end of the active segment.
     fn write_batches(&mut self, batches: &[u8]) -> Result<(), Error> {
+        // A leader epoch must be durable before any batch that carries it.
         self.context.checkpoints.store_leader_epochs()?;
-        // A file that was closed to save descriptors may have failed its sync meanwhile.
+        // An idle file may have been synced and closed to save descriptors. Fail if that sync
+        // failed.
         self.note_rest()?;
         let active = &mut self.segments.active;
         if active.layout == Layout::V3 {
-            // Raises the directory's format, so that no older release takes batches for damage.
+            // Before the first Kafka record batch (format 3), raise the data directory's format
+            // version. An older release then refuses the directory, and cannot take the batches for
+            // damage.
             self.context.checkpoints.allow_batches()?;
         }
         let (base, position) = (active.base, active.written.bytes);
         if let Err(error) = active.write(batches) {
+            // Kept so that the broker can test later whether such a write would succeed again.
             self.health.failed_write = FailedWrite::new(batches.len(), &error);
             return Err(self.active_error("write", error));
         }
+        // The tail cache keeps the newest bytes in memory, for readers at the end of the log.
         self.context.tails.append(self.id, base, position, batches);
         Ok(())
     }
 
+    /// Spills the buffer if it has reached [`WRITE_BUFFER_BYTES`].
     #[inline]
     pub(super) fn spill_if_full(&mut self) -> Result<(), Error> {
         if self.segments.active.buffer.len() >= WRITE_BUFFER_BYTES {
@@ -86,8 +112,8 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// [`Log::write`] in the middle of a turn, because the buffer is full. Under `--fsync always`, the
-    /// disk starts on it at once, so that the sync at the end of the turn has less to wait for.
+    /// Writes a full buffer in the middle of a turn. Under `--fsync always` it also starts the
+    /// writeback, so that the sync at the end of the turn has less to wait for.
     pub(super) fn spill(&mut self) -> Result<(), Error> {
         self.write()?;
         if self.context.fsync == FsyncPolicy::Always {
@@ -96,20 +122,20 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Has the disk start on the written pages, except the last, which will be written to again.
+    /// Has another thread start the writeback of all completely written pages. A partly written
+    /// last page is left out, because the next write changes it again.
     pub(crate) fn write_back_pages(&mut self) {
         let active = &mut self.segments.active;
-        let (from, to) = (
-            active.writeback_from,
-            active.written.bytes / PAGE_BYTES * PAGE_BYTES,
-        );
+        let from = active.writeback_from;
+        let to = active.written.bytes / PAGE_BYTES * PAGE_BYTES;
         if to > from {
             active.log.queue_writeback(from, to - from);
             active.writeback_from = to;
         }
     }
 
-    /// Has the disk start on the unsynced bytes, so that the syncs of several logs overlap.
+    /// Starts the writeback of all remaining bytes. The broker calls this on several logs before it
+    /// syncs them one by one, so that the disk works on all of them at once.
     pub(crate) fn prepare_sync(&self) {
         let active = &self.segments.active;
         let from = active.writeback_from;
@@ -119,18 +145,24 @@ impl<F: Fs> Log<F> {
     }
 }
 
-/// Starts the writeback of a large write, if no sync follows in this turn.
+/// After a write, requests writeback if at least [`WRITEBACK_BYTES`] have accumulated and the
+/// policy does not sync in this turn anyway.
 fn pace_writeback<F: Fs>(active: &mut Active<F>, context: &LogContext<F>) {
     let (from, now_ms) = (active.writeback_from, active.last_append_ms);
-    let waiting = active.written.bytes - from;
+    let waiting_bytes = active.written.bytes - from;
     let len = match context.fsync {
         FsyncPolicy::Always => return,
-        // A sync will soon wait for all of it.
-        FsyncPolicy::EveryMs(_) => waiting,
-        FsyncPolicy::Never if now_ms.abs_diff(context.writeback_ms.get()) < WRITEBACK_MS => return,
-        FsyncPolicy::Never => WRITEBACK_BYTES,
+        // The next periodic sync will wait for all of these bytes, so request them all.
+        FsyncPolicy::EveryMs(_) => waiting_bytes,
+        FsyncPolicy::Never => {
+            let since_last_request_ms = now_ms.abs_diff(context.writeback_ms.get());
+            if since_last_request_ms < WRITEBACK_MS {
+                return;
+            }
+            WRITEBACK_BYTES
+        }
     };
-    if waiting >= WRITEBACK_BYTES {
+    if waiting_bytes >= WRITEBACK_BYTES {
         active.log.queue_writeback(from, len);
         active.writeback_from = from + len;
         context.writeback_ms.set(now_ms);

@@ -110,9 +110,9 @@ fn the_end_of_a_transaction_takes_no_sequence_and_may_raise_the_epoch() {
 fn a_producer_is_forgotten_after_an_idle_day() {
     let mut producers = noted([5]);
     let late = sequence(7, 0, 90, 1);
-    producers.forget_idle(IDLE_MS - 1);
+    producers.forget_idle(-1);
     assert_eq!(producers.admit(&late), Admission::OutOfOrder);
-    producers.forget_idle(IDLE_MS);
+    producers.forget_idle(0);
     assert_eq!(producers.admit(&late), Admission::New);
 }
 
@@ -177,7 +177,7 @@ fn a_lost_first_batch_comes_before_any_later_one() {
         let (lost, later) = (sequence(7, 0, first, 5), sequence(7, 0, first + 5, 1));
         let now = IDLE_MS + 3;
         let mut cases = [Producers::default(), noted([5]), Producers::default()];
-        cases[1].forget_idle(now);
+        cases[1].forget_idle(now - IDLE_MS);
         cases[1].confirm();
         for producers in cases.iter_mut().take(2) {
             producers.note(&lost, 50, 100, now);
@@ -262,7 +262,7 @@ fn random_histories_agree_with_a_model_that_remembers_everything() {
                 }
                 3 => now_ms += random.i64(0..IDLE_MS / 2),
                 4 => {
-                    producers.forget_idle(now_ms);
+                    producers.forget_idle(now_ms - IDLE_MS);
                     model.retain(|_, known| now_ms - known.seen_ms < IDLE_MS);
                 }
                 _ => {
