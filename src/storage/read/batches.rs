@@ -1,4 +1,8 @@
-//! Fetch of the Kafka protocol: stored batches, or else records that are converted to batches.
+//! Reads one partition's record batches for a Kafka Fetch response.
+//!
+//! Kafka clients understand only Kafka's record batches (record format 3). A segment in that format
+//! is sent as a range of its file (`range.rs`). A segment in one of this broker's own formats, 1 or
+//! 2, holds single records, which are decoded and converted to batches in memory.
 
 #![forbid(unsafe_code)]
 
@@ -16,17 +20,19 @@ use crate::storage::{Aborted, Error, LogConfig, TimestampType};
 /// The batches of one partition in a Fetch response.
 #[derive(Debug, Default)]
 pub(crate) struct BatchRun {
-    /// Whole batches: a range of a file, or converted bytes.
+    /// Whole batches, as a range of a file or as bytes in memory; `None` if there is nothing to
+    /// send.
     pub(crate) piece: Option<Piece>,
-    /// The number of offsets that they span, which compaction may have left without records.
+    /// The number of offsets that the batches span. After compaction they may hold fewer records.
     pub(crate) records: u64,
-    /// Whether more batches follow, which the limits or the end of a segment have left out.
+    /// Whether the log has further batches, which the limits or the end of a segment have left out.
     pub(crate) has_more: bool,
 }
 
 impl BatchRun {
-    /// A batch without records that spans a gap up to the end of the log. Without it, a client that
-    /// reads to the end would wait there for ever.
+    /// One empty batch that spans the offsets `offset..end`, for a log that has no record left
+    /// there, for example after compaction. It moves the client's position to `end`. Otherwise a
+    /// client that reads up to the log end offset would wait at `offset` for ever.
     fn gap(offset: i64, end: i64, epochs: &EpochHistory) -> Self {
         let mut batch = without_records(offset, end);
         set_place(&mut batch, offset, epochs.epoch_at(end - 1));
@@ -38,8 +44,11 @@ impl BatchRun {
 }
 
 impl<F: Fs> Log<F> {
-    /// Whole batches within the limits, from the one that holds `offset`. A committed read also
-    /// lists the aborted transactions among them, for the client to drop.
+    /// Reads whole batches within the limits, starting with the one that holds `offset`. The read
+    /// ends at the high watermark, or under `read_committed` at the last stable offset.
+    ///
+    /// Under `read_committed` it also returns the aborted transactions that overlap the batches, so
+    /// that the client can drop their records.
     ///
     /// # Errors
     /// As [`Log::read`].
@@ -69,7 +78,7 @@ impl<F: Fs> Log<F> {
         Ok((batches, aborted))
     }
 
-    /// Records of the older formats as batches.
+    /// Reads records that are stored in format 1 or 2, and converts them to batches.
     fn converted_batches(
         &mut self,
         isolation: Isolation,
@@ -77,17 +86,19 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
     ) -> Result<BatchRun, Error> {
         let end = self.read_end(isolation);
-        if limits.made_bytes == 0 && !limits.has_to {
+        let (memory_bytes_max, min_one_batch) = (limits.made_bytes, limits.has_to);
+        if memory_bytes_max == 0 && !min_one_batch {
             return Ok(BatchRun::default());
         }
-        let max_bytes = limits.max_bytes.min(limits.made_bytes);
-        let read_bytes = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
-        let (records, _) = self.read_for_conversion(isolation, offset, u64::MAX, read_bytes)?;
+        let max_bytes = limits.max_bytes.min(memory_bytes_max);
+        let (records_max, read_bytes) = (u64::MAX, max_bytes.clamp(1, CONVERTED_BYTES_MAX));
+        let (records, _) = self.read_for_conversion(isolation, offset, records_max, read_bytes)?;
         let Some(first_offset) = records.iter().next().map(|first| first.offset) else {
             return Ok(BatchRun::gap(offset, end, &self.epochs));
         };
         let (bytes, next_offset) = to_batches(&records, read_bytes, &self.config, &self.epochs);
-        if !limits.has_to && bytes.len() as u64 > max_bytes {
+        if !min_one_batch && bytes.len() as u64 > max_bytes {
+            // Even the first batch is too large.
             return Ok(BatchRun::default());
         }
         Ok(BatchRun {
@@ -98,9 +109,11 @@ impl<F: Fs> Log<F> {
     }
 }
 
-/// Encodes records as batches, and returns the offset after the last one encoded. Only the first
-/// batch may exceed `max_bytes`. Each leader epoch starts a new batch. Under `LogAppendTime`, so does
-/// each timestamp, because such a batch has only one.
+/// Encodes records as batches. Returns their bytes, and the offset after the last encoded record.
+///
+/// Batches that would exceed `max_bytes` are left out, except the first. A batch has one leader
+/// epoch, so each epoch starts a new batch. Under `LogAppendTime` a batch also has only one
+/// timestamp, so each timestamp does too.
 pub(super) fn to_batches(
     records: &Records,
     max_bytes: u64,
@@ -114,19 +127,25 @@ pub(super) fn to_batches(
         let (start, timestamp) = (bytes.len(), first.record.timestamp);
         let epoch = epochs.epoch_at(first.offset);
         let mut batch = BatchBuilder::new(first.offset, timestamp, &mut bytes);
-        while let Some(next) = records.peek()
-            && (!is_append_time || next.record.timestamp == timestamp)
-            && epochs.epoch_at(next.offset) == epoch
-            && batch.push(next.offset, &next.record, &mut bytes)
-        {
+        while let Some(next) = records.peek() {
+            let needs_other_timestamp = is_append_time && next.record.timestamp != timestamp;
+            if needs_other_timestamp || epochs.epoch_at(next.offset) != epoch {
+                break;
+            }
+            let has_fitted = batch.push(next.offset, &next.record, &mut bytes);
+            if !has_fitted {
+                break;
+            }
             records.next();
         }
         let head = batch.finish(Codec::None, &mut Vec::new(), &mut bytes);
-        if start > 0 && bytes.len() as u64 > max_bytes {
+        let is_first_batch = start == 0;
+        if !is_first_batch && bytes.len() as u64 > max_bytes {
             bytes.truncate(start);
             break;
         }
         let converted = bytes.get_mut(start..).unwrap_or_default();
+        // Sets the batch's base offset and leader epoch.
         set_place(converted, head.first_offset, epoch);
         if is_append_time {
             set_append_time(converted, timestamp);
@@ -136,7 +155,8 @@ pub(super) fn to_batches(
     (bytes, next_offset)
 }
 
-/// The result of the released [`Log::read_batches`], which the broker itself does not call.
+/// The result of [`Log::read_batches`]. Both exist for users of the library; the broker itself does
+/// not call that method.
 #[derive(Debug, Default)]
 pub struct Batches {
     /// Whole batches, one after another.
@@ -148,7 +168,7 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// Bytes of all of them.
+    /// The total size of the batches.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.pieces.iter().map(Piece::len).sum()

@@ -1,10 +1,15 @@
-//! Checks old batches before they are sent as a file range, which nothing else would decode.
+//! Verifies stored batches before they are sent to a consumer as a range of their file.
 //!
-//! Kafka sends whatever the file holds. This broker verifies the checksums and leader epochs of all
-//! batches but those of the last 30 to 60 seconds, so that no client receives damage from the disk.
+//! Such a range is never decoded, so nothing else would notice damage in it. Kafka sends whatever
+//! the file holds. This broker first verifies each batch's checksum, and also its leader epoch,
+//! which the checksum does not cover. It skips the batches of the last 30 to 60 seconds, which were
+//! verified when they were appended, and those that `check_ahead.rs` has just verified.
 //!
-//! The lookup checks a range's first batch, and reports damage there. This module checks the rest,
-//! and ends the range before any damage, so that the reader's next request begins with the error.
+//! The lookup verifies the first batch of a range, and returns an error if it is damaged. This file
+//! verifies the others, and ends the range before the first damaged one. So if batch 3 of 5 is
+//! damaged, one fetch returns batches 1 and 2, and the next fetch gets the error.
+//!
+//! A damaged leader epoch loses no records: the batch is sent as a copy with the epoch corrected.
 
 use std::io;
 use std::ops::Range;
@@ -25,56 +30,69 @@ use crate::storage::segment::walk::Walk;
 use crate::storage::segment::window::MemoryRange;
 use crate::work;
 
-/// Small batches are checked in chunks that stay in the processor's cache.
+/// Small batches are read many at a time, in chunks that fit the processor's cache.
 const CHECK_CHUNK_BYTES: u64 = 320 << 10;
 
-/// Larger batches are read one by one, because the part that a chunk cuts off is read twice.
+/// Larger batches are read one by one, because a batch that straddles the end of a chunk is partly
+/// read twice.
 const SMALL_BATCH_BYTES_MAX: u64 = 32 << 10;
 
-/// A reader has prefetched at least so much.
+/// This much of a range is checked without asking whether it is in the page cache, because
+/// `prefetch.rs` has loaded at least that much before the read.
 const PREFETCHED_BYTES: u64 = 128 << 10;
 
+/// The result of verifying a range.
+enum Checked {
+    /// The batches before this position and offset are intact.
+    UpTo { position: u64, offset: i64 },
+    /// The first batch has a damaged leader epoch, and is sent alone as a corrected copy.
+    WrongFirstEpoch,
+}
+
 impl<F: Fs> Log<F> {
-    /// The offset from which records are sent without a check, because their append has just
-    /// checked them.
+    /// The offset from which batches are *trusted*, that is, sent without verifying them.
     #[inline]
     pub(super) fn trusted_from(&self) -> i64 {
         if self.health.is_damaged {
+            // Nothing is trusted in a log that has shown damage.
             i64::MAX
         } else if self.context.checks_reads.get() {
             self.trust.recent.first_offset(self.context.turn_ms.get())
         } else {
+            // The checks are switched off, so everything is trusted.
             0
         }
     }
 
-    /// Whether a read from this offset checks its records.
+    /// Whether a read from this offset must verify its batches.
     #[inline]
     pub(crate) fn needs_check(&self, offset: i64) -> bool {
         offset < self.trusted_from()
     }
 
-    /// The purpose of a lookup whose batch is sent as it is stored.
-    pub(super) fn send(&self) -> Purpose {
+    /// The [`Purpose`] to pass to a lookup whose batch will be sent as it is stored. It tells the
+    /// lookup to verify that batch unless it is trusted.
+    pub(super) fn send_purpose(&self) -> Purpose {
         Purpose::Send {
             trusted_from: self.trusted_from(),
         }
     }
 
-    /// As [`Log::send`], for a lookup of `offset` whose batch may have been checked ahead.
+    /// As [`Log::send_purpose`], but also trusts the batch at `offset` if it was checked ahead.
     #[inline]
-    pub(super) fn send_from(&self, offset: i64) -> Purpose {
+    pub(super) fn send_purpose_at(&self, offset: i64) -> Purpose {
         let now_ms = self.context.turn_ms.get();
         if self.trust.ahead.has_checked(offset, now_ms) && !self.health.is_damaged {
             Purpose::Send {
                 trusted_from: offset,
             }
         } else {
-            self.send()
+            self.send_purpose()
         }
     }
 
-    /// Runs reads whose bytes are only counted, and therefore need no check.
+    /// Runs `count` with the checks switched off. It is for reads that only measure how many bytes
+    /// are available, and send none of them.
     pub(crate) fn counting<T>(&mut self, count: impl FnOnce(&mut Self) -> T) -> T {
         let checks_reads = self.context.checks_reads.replace(false);
         let counted = count(self);
@@ -82,8 +100,9 @@ impl<F: Fs> Log<F> {
         counted
     }
 
-    /// The intact part of a candidate, and the offset at which its reader continues. `max_bytes` is
-    /// the likely size of that next read.
+    /// Verifies a `candidate`, the range of batches that a read would like to send. Returns the
+    /// part that can be sent, which has at least the first batch, and the offset at which the
+    /// reader continues. `max_bytes` is the likely size of that next read.
     #[inline(never)]
     pub(super) fn checked_range(
         &mut self,
@@ -91,50 +110,56 @@ impl<F: Fs> Log<F> {
         max_bytes: u64,
     ) -> Result<(FileRange, i64), Error> {
         let (first, base) = (candidate.first, candidate.first.base);
-        let (now_ms, after_first) = (self.context.turn_ms.get(), first.head.last_offset + 1);
-        let ahead = self.trust.ahead.take(base, first.position, now_ms);
-        let (position, offset) = ahead
-            .filter(|_| !self.health.is_damaged)
-            .unwrap_or((first.end(), after_first));
+        let now_ms = self.context.turn_ms.get();
+        let offset_after_first = first.head.last_offset + 1;
+
+        // Start after the batches that were checked ahead, or else after the first batch.
+        let checked_ahead = self.trust.ahead.take(base, first.position, now_ms);
+        let (start_position, start_offset) = match checked_ahead {
+            Some(end) if !self.health.is_damaged => end,
+            _ => (first.end(), offset_after_first),
+        };
         let checked = self.with_segment(base, |segment| {
             segment.window.use_cache_from(first.position);
             if segment.has_wrong_epoch(first.position, &self.epochs)? {
-                return Ok(None);
+                return Ok(Checked::WrongFirstEpoch);
             }
-            let walk = Walk::new(segment.bounds, position, offset);
-            let stop = segment.cached_end(position..candidate.end);
-            Ok(Some(segment.check_batches(
-                walk,
-                stop,
-                candidate.end,
-                &self.epochs,
-            )))
+            let walk = Walk::new(segment.bounds, start_position, start_offset);
+            let stop = segment.cached_end(start_position..candidate.end);
+            let (position, offset) = segment.check_batches(walk, stop, candidate.end, &self.epochs);
+            Ok(Checked::UpTo { position, offset })
         })?;
-        let Some((position, offset)) = checked else {
-            return Ok((
-                self.with_corrected_epoch(base, first.position)?,
-                after_first,
-            ));
+        let Checked::UpTo { position, offset } = checked else {
+            let corrected = self.with_corrected_epoch(base, first.position)?;
+            return Ok((corrected, offset_after_first));
         };
-        // The candidate's next offset comes from the following header, which may not have been checked.
-        let (_, size) = self.visible_end(base);
-        let (end, next_offset) = if position > candidate.end || position == size {
+
+        // The candidate's next offset comes from the header after the range, which may be damaged.
+        // So it is used only if a check ahead has covered that header, or if there is none.
+        let (_, segment_size) = self.visible_end(base);
+        let (end, next_offset) = if position > candidate.end || position == segment_size {
             (candidate.end, candidate.next_offset)
         } else {
             (position, offset)
         };
+
+        // Have the reader's next range checked in the background.
         if self.needs_check(next_offset) && !self.health.is_damaged {
-            let next_bytes = end..size.min(end.saturating_add(max_bytes));
+            let next_bytes = end..segment_size.min(end.saturating_add(max_bytes));
             self.trust
                 .ahead
                 .expect(base, next_bytes, next_offset, now_ms);
         }
-        // Bytes that were checked in the tail cache must be sent from there.
-        let range = self.lend_range(base, candidate.file, first.position..end, u64::MAX);
+
+        // If the bytes were checked in the tail cache (the newest writes, kept in memory), they
+        // must be sent from there, whatever their size.
+        let copy_bytes_max = u64::MAX;
+        let range = self.lend_range(base, candidate.file, first.position..end, copy_bytes_max);
         Ok((range, next_offset))
     }
 
-    /// A copy of a checked batch, with the right leader epoch in place of its damaged one.
+    /// Copies the batch at `position`, whose checksum is right but whose leader epoch is damaged,
+    /// and sets the epoch that the log's history gives for its offset. Also records the damage.
     #[cold]
     pub(super) fn with_corrected_epoch(
         &mut self,
@@ -148,6 +173,7 @@ impl<F: Fs> Log<F> {
             Ok((head.base_offset, batch.to_vec()))
         })?;
         set_place(&mut bytes, offset, self.epochs.epoch_at(offset));
+        // The range of lost offsets is empty.
         self.damage(base, position, offset, offset);
         Ok(FileRange {
             position: 0,
@@ -158,9 +184,12 @@ impl<F: Fs> Log<F> {
 }
 
 impl<F: Fs> Segment<'_, F> {
-    /// Checks the batches that begin before `stop` and end by `end`, up to the first that cannot be
-    /// sent as it is. Returns the position and offset after the last good one. A read that begins
-    /// there reports any error.
+    /// Verifies batches from the position of `walk` on. Returns the position and the offset after
+    /// the last good one.
+    ///
+    /// It stops at the first batch that begins at or after `stop` (the limit on work), extends
+    /// beyond `end` (the end of the range), or is damaged or unreadable. Errors are not returned,
+    /// because the read that begins at that batch reports them.
     pub(super) fn check_batches(
         &mut self,
         mut walk: Walk,
@@ -174,14 +203,22 @@ impl<F: Fs> Segment<'_, F> {
             self.size_chunks_for(&first, walk.position()..stop);
         }
         loop {
-            let (position, offset) = (walk.position(), walk.expected());
-            if position >= stop || !matches!(self.has_wrong_epoch(position, epochs), Ok(false)) {
-                return (position, offset);
+            // Verify one batch, reading from the file if necessary.
+            let verified_end = (walk.position(), walk.expected());
+            if walk.position() >= stop {
+                return verified_end;
             }
-            let head = self.check_next(&mut walk);
-            let Some(head) = head.filter(|_| walk.position() <= end) else {
-                return (position, offset);
+            let Ok(false) = self.has_wrong_epoch(walk.position(), epochs) else {
+                return verified_end;
             };
+            let Some(head) = self.check_next(&mut walk) else {
+                return verified_end;
+            };
+            if walk.position() > end {
+                return verified_end;
+            }
+
+            // A fast path for the batches that this read has brought into memory as well.
             let start = walk.position();
             walk.pass_consecutive(&self.window, |position, batch| {
                 position < stop
@@ -193,7 +230,8 @@ impl<F: Fs> Segment<'_, F> {
         }
     }
 
-    /// Passes the next batch if it is readable and intact, and charges the work of its checksum.
+    /// Moves `walk` past the next batch and returns its header, if the batch is readable and
+    /// intact. The checksum's cost is charged to the event loop's work budget.
     pub(super) fn check_next(&mut self, walk: &mut Walk) -> Option<EntryHead> {
         let head = walk.next_intact(&mut self.window, self.index).ok()?.ok()?;
         work::charge(head.length as usize);
@@ -210,7 +248,8 @@ impl<F: Fs> Segment<'_, F> {
         Ok(head.is_some_and(|head| epochs.correction(&head).is_some()))
     }
 
-    /// How far one read may check a range without waiting for the disk.
+    /// The position up to which one read can verify `range` without waiting for the disk. It halves
+    /// the range until all of it is in the page cache.
     pub(super) fn cached_end(&self, range: Range<u64>) -> u64 {
         let mut len = range.end.saturating_sub(range.start).min(CHECK_BYTES_MAX);
         while len > PREFETCHED_BYTES && !self.file.is_cached(range.start..range.start + len) {
@@ -219,12 +258,15 @@ impl<F: Fs> Segment<'_, F> {
         range.start + len
     }
 
-    /// Sets how much is read at once for the batches that begin in `rest`, if they resemble this one.
+    /// Chooses how many bytes are read at once for the batches that begin in `rest`, assuming that
+    /// they are about as large as the batch with the header `head`.
     fn size_chunks_for(&mut self, head: &EntryHead, rest: Range<u64>) {
         let length = u64::from(head.length);
         let chunk = if length > SMALL_BATCH_BYTES_MAX {
+            // No minimum: each read takes only the batch that is needed.
             0
         } else {
+            // The last batch may extend beyond `rest` by its length.
             (rest.end.saturating_sub(rest.start) + length).min(CHECK_CHUNK_BYTES)
         };
         self.window.read_at_least(chunk);

@@ -1,11 +1,16 @@
-//! Verifies the checksums of the batches that a lagging consumer will fetch next.
+//! Verifies the batches that a lagging consumer will fetch next, before it asks for them.
 //!
-//! Old batches are verified before they are sent (`check.rs`). For a consumer that reads a backlog,
-//! that would add to each round trip, and delay other clients. So it is done early, in short slices,
-//! while the consumer works on its last response.
+//! Batches older than about a minute have their checksums verified before they are sent
+//! (`check.rs`). For a consumer that reads a backlog, doing that within each fetch would lengthen
+//! every round trip, and delay other clients. So it is done in short slices, one in each iteration
+//! of the event loop:
 //!
-//! A [`CheckAhead`] is the progress for one consumer: the verified `bytes` and `offsets`, and the
-//! position `stop` at which it ends. It serves one read, and expires within seconds.
+//! - [`Log::check_ahead`] runs in the background, while the consumer processes its last response.
+//! - [`Log::check_before_read`] runs when a fetch has arrived, and verifies what is still missing.
+//!
+//! A [`CheckAhead`] (`log/trust.rs`) holds the progress for one consumer: the `bytes` and `offsets`
+//! verified so far, and the position `stop` at which it ends. The read that it was made for skips
+//! those bytes. It serves only that one read, and expires within seconds.
 
 use std::io;
 
@@ -21,35 +26,41 @@ use crate::storage::segment::walk::Walk;
 use crate::work::Budget;
 
 impl CheckAhead {
-    /// Verifies the next slice.
+    /// Verifies about [`SLICE_BYTES`] more, or ends the check if that is not possible.
     fn advance<F: Fs>(&mut self, log: &Log<F>) {
         let slice_end = self.stop.min(self.bytes.end + SLICE_BYTES);
+        // An error shows as a lack of progress, which is handled below.
         let _ = log.with_segment(self.base, |it| {
             self.verify_up_to(slice_end, it, &log.epochs)
         });
         if self.bytes.end < slice_end {
-            // The next batch is damaged, unreadable or not in memory. Give up, and leave it to the read.
+            // The next batch is damaged, unreadable or not in the page cache. End the check here,
+            // and leave that batch to the read.
             self.stop = self.bytes.end;
         }
     }
 
-    /// Adds the intact batches that begin before `slice_end`, unless that would wait for the disk.
+    /// Extends `bytes` and `offsets` over the intact batches that begin before `slice_end`. It does
+    /// nothing if that would wait for the disk.
     fn verify_up_to<F: Fs>(
         &mut self,
         slice_end: u64,
         segment: &mut Segment<'_, F>,
         epochs: &EpochHistory,
     ) -> io::Result<()> {
-        // The bytes will be sent from the file, so the file is what must be checked.
+        // Ignore the copy of the newest writes in memory (the tail cache). The bytes will be sent
+        // from the file, so the file is what must be verified.
         segment.window.cached = None;
         let (position, size) = (self.bytes.end, segment.size());
         if !segment.file.is_cached(position..slice_end) {
             return Ok(());
         }
-        // One large batch can reach far beyond the slice.
+        // The first batch of the slice may be large, and reach far beyond `slice_end`. It is
+        // verified only if the read will include it, and if the rest of it is in the page cache
+        // too.
         let head = segment.header(position)?;
         let first_end = position + head.map_or(0, |head| u64::from(head.length));
-        // A read takes its first batch whatever its size, and later ones only if they fit.
+        // A read includes its very first batch whatever its size, and later ones only if they fit.
         let will_be_read = self.bytes.is_empty() || first_end <= self.stop;
         if will_be_read && segment.file.is_cached(slice_end..first_end.min(size)) {
             let walk = Walk::new(segment.bounds, position, self.offsets.end);
@@ -61,14 +72,16 @@ impl CheckAhead {
 }
 
 impl<F: Fs> Log<F> {
-    /// Whether [`Log::check_ahead`] has work. A read of old batches leaves some for the next one.
+    /// Whether [`Log::check_ahead`] has work. Each read of old batches plans a check of the range
+    /// that follows it.
     #[inline]
     pub(crate) fn wants_check_ahead(&self) -> bool {
         self.trust.ahead.checks.iter().any(CheckAhead::is_pending)
     }
 
-    /// Verifies one slice. The broker calls this in the background.
+    /// Verifies one slice of the oldest unfinished check. The broker calls this in the background.
     pub(crate) fn check_ahead(&mut self) {
+        // The checks are moved out for a moment, because `advance` borrows the whole log.
         let mut ahead = std::mem::take(&mut self.trust.ahead);
         if let Some(check) = ahead.checks.iter_mut().find(|check| check.is_pending()) {
             check.advance(self);
@@ -76,23 +89,27 @@ impl<F: Fs> Log<F> {
         self.trust.ahead = ahead;
     }
 
-    /// Whether [`Log::check_before_read`] can save a read of batches any work.
+    /// Whether [`Log::check_before_read`] is worth calling. It handles only Kafka's record batches
+    /// (format 3), and reads of a damaged log ignore its results.
     pub(crate) fn can_check_before_read(&self) -> bool {
         self.segments.active.layout == Layout::V3 && !self.health.is_damaged
     }
 
-    /// Verifies what a Fetch is about to read, so that its work is spread over several turns. Returns
-    /// `None` if the budget ends first, after at least one slice; the caller then calls it again.
+    /// Verifies up to `max_bytes` from `offset` on, for a Fetch that is about to read them, so that
+    /// the work can be spread over several iterations of the event loop. It returns:
     ///
-    /// Otherwise it returns the number of verified bytes. If that is 0, because of an error or an older
-    /// record format, the read does its own checks and reports any error.
+    /// - `None` if `budget` ran out first. At least one slice was verified, and the caller calls
+    ///   again later.
+    /// - `Some(bytes)` when it has finished, with the number of verified bytes.
+    /// - `Some(0)` if nothing could be verified, for example after an error or in another record
+    ///   format. The read then does its own checks, and reports any error.
     pub(crate) fn check_before_read(
         &mut self,
         offset: i64,
         max_bytes: u64,
         budget: Budget,
     ) -> Option<u64> {
-        // The check itself compares the first batch's checksum.
+        // The lookup need not verify the first batch, because the check below begins with it.
         let lookup = self
             .check_range(offset)
             .and_then(|()| self.lookup(offset, Purpose::UNCHECKED));
@@ -104,6 +121,7 @@ impl<F: Fs> Log<F> {
         let stop = size.min(first.position + max_bytes.min(CHECK_BYTES_MAX));
         let now_ms = self.context.turn_ms.get();
         let index = self.trust.ahead.add_or_extend(&first, stop, now_ms);
+        // The check is moved out for a moment, because `advance` borrows the whole log.
         let mut check = self.trust.ahead.checks.remove(index);
         while check.is_pending() {
             check.advance(self);

@@ -77,7 +77,7 @@ impl<F: Fs> Log<F> {
 
     /// The first entry at or after an offset, and its header if it is a batch.
     fn batch_at(&mut self, offset: i64) -> Result<Option<(EntryHead, Option<BatchHead>)>, Error> {
-        let Some(found) = self.find_batch(offset, self.send())? else {
+        let Some(found) = self.find_batch(offset, self.send_purpose())? else {
             return Ok(None);
         };
         let head = self.with_segment(found.base, |segment| segment.batch_header(found.position))?;

@@ -1,4 +1,8 @@
-//! EXPLAIN: the steps of a lookup, and the record that it finds.
+//! The `EXPLAIN` command, which shows an operator how the log finds an offset.
+//!
+//! It runs the same lookup as a read (`lookup.rs`), and reports the segment, the index entry and
+//! the length of the scan, and then the record that was found. Where a read would fail because of
+//! damage, `EXPLAIN` succeeds, and describes the record as damaged.
 
 use std::io;
 use std::ops::Range;
@@ -14,49 +18,61 @@ use crate::storage::segment::offset_lookup::{Found, Lookup, Outcome, Purpose};
 use crate::storage::segment::reader::RecordPlace;
 
 impl<F: Fs> Log<F> {
-    /// Looks an offset up as a read would, and describes each step. Damage is a result here.
+    /// Looks an offset up as a read would, and describes each step. If compaction has removed the
+    /// record, it describes the next one that exists. Damage is part of the result, not an error.
     ///
     /// # Errors
-    /// `OutOfRange` (also at the high watermark itself); `Io`.
+    /// `OutOfRange` if there is no record from `offset` up to the high watermark; `Io`.
     pub fn explain(&mut self, offset: i64) -> Result<Explanation, Error> {
         self.check_range(offset)?;
-        // It moves on if compaction has removed the record.
         let mut from = offset;
         while from < self.high_watermark() {
             let lookup = self.lookup_or_rebuild(from, Purpose::Decode(CrcMode::Check))?;
-            let (base, mut explanation) = (lookup.base, Explanation::new(self, &lookup, offset));
+            let base = lookup.base;
+            let mut explanation = Explanation::new(self, &lookup, offset);
             match lookup.outcome {
                 Outcome::Found(found) => {
-                    if !self.with_segment(base, |it| explanation.add_found(it, &found, from))? {
-                        from = found.head.last_offset + 1;
-                        continue;
+                    let is_described = self.with_segment(base, |segment| {
+                        explanation.add_found(segment, &found, from)
+                    })?;
+                    if is_described {
+                        return Ok(explanation);
                     }
+                    // Compaction has removed the rest of this batch.
+                    from = found.head.last_offset + 1;
                 }
                 Outcome::Damaged {
                     position,
-                    offset,
+                    offset: first_lost,
                     next,
                 } => {
-                    self.damage(base, position, offset, next);
+                    // Records the damage, as a read would. Its error is not needed.
+                    self.damage(base, position, first_lost, next);
                     explanation.position = position;
-                    self.with_segment(base, |it| explanation.add_damaged(it, offset..next))?;
+                    self.with_segment(base, |segment| {
+                        explanation.add_damaged(segment, first_lost..next)
+                    })?;
+                    return Ok(explanation);
                 }
                 Outcome::PastEnd => match self.next_segment(base, from) {
-                    Err(Error::Corrupt(damage)) => explanation.position = damage.position,
-                    next_base => {
-                        from = next_base?.unwrap_or(i64::MAX);
-                        continue;
+                    Ok(Some(next_base)) => from = next_base,
+                    Ok(None) => break,
+                    // The record was lost with the end of its segment.
+                    Err(Error::Corrupt(damage)) => {
+                        explanation.position = damage.position;
+                        return Ok(explanation);
                     }
+                    Err(error) => return Err(error),
                 },
             }
-            return Ok(explanation);
         }
         Err(self.out_of_range(offset))
     }
 }
 
 impl Explanation {
-    /// The steps of a lookup. It stands for a damaged record until a record is added.
+    /// Describes the steps of a lookup, but no record yet. Its state is `Damaged` until
+    /// [`Self::add_record`] fills in a readable one.
     fn new<F: Fs>(log: &Log<F>, lookup: &Lookup, offset: i64) -> Self {
         Self {
             segment: lookup.base,
@@ -75,7 +91,8 @@ impl Explanation {
         }
     }
 
-    /// Adds the first record at or above `from` in a batch. Returns false if it has none.
+    /// Describes the first record at or above the offset `from` in the batch `found`. Returns false
+    /// if the batch has no such record.
     fn add_found<F: Fs>(
         &mut self,
         segment: &mut Segment<'_, F>,
@@ -83,19 +100,22 @@ impl Explanation {
         from: i64,
     ) -> io::Result<bool> {
         let state = match found.layout {
+            // Record format 1 has no checksums.
             Layout::V1 => RecordState::NoCrc,
             Layout::V2 | Layout::V3 => RecordState::Good,
         };
         match first_record(segment, found, from)? {
             Ok(Some(record)) => self.add_record(found, &record, state),
             Ok(None) => return Ok(false),
-            // The checksum is right, but the records cannot be decoded.
+            // The checksum is right, but the records cannot be decoded: the state stays `Damaged`.
             Err(_) => self.position = found.position,
         }
         Ok(true)
     }
 
-    /// Adds the damaged record at `self.position`, if it is well-formed apart from its checksum.
+    /// Tries to describe the first of the `lost` offsets, in the damage that begins at
+    /// `self.position`. That works if the batch there is well-formed, and only its checksum is
+    /// wrong.
     fn add_damaged<F: Fs>(
         &mut self,
         segment: &mut Segment<'_, F>,
@@ -112,6 +132,7 @@ impl Explanation {
         Ok(())
     }
 
+    /// Fills in the details of `record`, which is in the batch `found`.
     fn add_record(&mut self, found: &Found, record: &RecordPlace, state: RecordState) {
         self.offset = record.offset;
         self.position = found.position;
@@ -122,16 +143,19 @@ impl Explanation {
     }
 }
 
-/// The first record at or above `offset` in a batch; `None` if compaction has removed them.
+/// The first record at or above `offset` in the batch `found`, whatever the batch's checksum.
+///
+/// The outer error is a failed read, and the inner one a batch that cannot be decoded. `None` means
+/// that compaction has removed all such records.
 fn first_record<F: Fs>(
     segment: &mut Segment<'_, F>,
     found: &Found,
     offset: i64,
 ) -> io::Result<Result<Option<RecordPlace>, DecodeError>> {
-    let (decoder, batch) = (
-        segment.decoder,
-        segment.window.entry(found.position, &found.head)?,
-    );
-    let content = found.layout.content_lenient(batch);
-    Ok(content.and_then(|(_, content)| decoder.first_record(content, |it| it.offset >= offset)))
+    let decoder = segment.decoder;
+    let batch = segment.window.entry(found.position, &found.head)?;
+    Ok(match found.layout.content_lenient(batch) {
+        Ok((_, content)) => decoder.first_record(content, |record| record.offset >= offset),
+        Err(error) => Err(error),
+    })
 }

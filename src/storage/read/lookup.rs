@@ -1,4 +1,15 @@
-//! From an offset to the batch that holds it. Every read begins here.
+//! Finds the batch that holds an offset. Every read begins here.
+//!
+//! [`Log::lookup`] is the search itself, as in Kafka: choose the segment by its base offset, search
+//! its sparse index, and scan forward. Reads call it through [`Log::find_batch`], which adds:
+//!
+//! - a shortcut for a consumer that is waiting at the end of the log,
+//! - a rebuild of the index, if it proves wrong,
+//! - moving on to the next segment, if compaction has removed the rest of this one,
+//! - an error, if the offset was lost to damage.
+//!
+//! A [`Purpose`] says whether the caller will decode the batch or send it as it is stored, which
+//! decides how thoroughly the lookup verifies it.
 
 #![forbid(unsafe_code)]
 
@@ -27,13 +38,17 @@ impl<F: Fs> Log<F> {
         purpose: Purpose,
     ) -> Result<Lookup, Error> {
         let lookup = self.lookup(offset, purpose)?;
-        if lookup.trace.is_index_wrong && self.rebuild_indexes(lookup.base) {
-            return self.lookup(offset, purpose);
+        if lookup.trace.is_index_wrong {
+            let is_rebuilt = self.rebuild_indexes(lookup.base);
+            if is_rebuilt {
+                return self.lookup(offset, purpose);
+            }
         }
         Ok(lookup)
     }
 
-    /// The first batch at or above an offset. After compaction, it may be in a later segment.
+    /// The batch that holds the offset `wanted`, or else the first batch after it, which may be in
+    /// a later segment. `None` if readers can see no such batch.
     ///
     /// # Errors
     /// `Corrupt` if damage lies at the offset, or between it and that batch; `Io`.
@@ -62,12 +77,14 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// A reader that has waited at the end of the log needs no search: the log remembers the position
-    /// of the records that it published last.
+    /// The shortcut for a reader that has waited at the end of the log. The log remembers where the
+    /// most recently published records begin (`marks.newest()`), so a read of exactly that offset
+    /// needs no search. `None` means that the ordinary lookup is needed.
     #[inline]
     fn find_newest(&self, offset: i64, purpose: Purpose) -> Result<Option<Found>, Error> {
         let newest = self.marks.newest();
-        // Compaction can rewrite any segment but the active one.
+        // The remembered position holds only in the active segment, as compaction can rewrite the
+        // others.
         if newest.offset != offset || newest.base != self.segments.active.base {
             return Ok(None);
         }
@@ -84,14 +101,20 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// The next visible segment, for a reader that found nothing from `offset` on in segment `base`.
+    /// The base offset of the segment in which to continue, for a reader that found no batch from
+    /// `offset` on in the segment at `base`. `None` if readers can see no later segment.
     ///
     /// # Errors
-    /// `Corrupt` if the offsets between the two were lost.
+    /// `Corrupt` if the offsets from `offset` to the end of the segment should exist, but were
+    /// lost.
     pub(super) fn next_segment(&mut self, base: i64, offset: i64) -> Result<Option<i64>, Error> {
         let published = self.marks.published();
-        let next = self.segments.next_base(base);
-        let next = next.filter(|_| base != published.base);
+        let next = if base == published.base {
+            // This segment has the high watermark, so any later one is not visible yet.
+            None
+        } else {
+            self.segments.next_base(base)
+        };
         let gap_end = next.unwrap_or(published.offset);
         if offset < gap_end && self.may_lack_records(base) {
             return Err(self.damage(base, self.segments.file_bytes(base), offset, gap_end));
@@ -99,18 +122,24 @@ impl<F: Fs> Log<F> {
         Ok(next)
     }
 
-    /// Whether a gap after a segment's last batch would be a loss. It is one if startup has recorded
-    /// it so, or if neither compaction nor a repair can have made it.
+    /// Whether offsets that are missing after the last batch of the segment at `base` would mean
+    /// lost records, and so must be reported as damage. It does not say that any are missing.
+    ///
+    /// Such a gap is legitimate if compaction or a repair has removed records, or if a power cut
+    /// took records that were not synced yet. The partition's file `cleaned` records these cases,
+    /// and also the losses that startup has found.
     pub(in crate::storage) fn may_lack_records(&self, base: i64) -> bool {
-        let may_have_gaps = self.config.cleanup.compacts()
-            || self.cleaned.is_there()
-            || self.cleaned.is_short(base);
-        self.cleaned.lost().any(|lost| lost == base)
-            || base != self.marks.published().base && !may_have_gaps
+        let is_recorded_loss = self.cleaned.lost().any(|lost| lost == base);
+        let may_be_cleaned = self.config.cleanup.compacts() || self.cleaned.is_there();
+        // A power cut took the unsynced end of a "short" segment.
+        let may_have_gaps = may_be_cleaned || self.cleaned.is_short(base);
+        // The segment with the high watermark has no fixed end yet.
+        let has_fixed_end = base != self.marks.published().base;
+        is_recorded_loss || (has_fixed_end && !may_have_gaps)
     }
 
-    /// The offsets of the batch that holds `offset`, or else that offset alone. It is only a hint:
-    /// no checksum is verified, and errors are left to the read.
+    /// The offsets of the batch that holds `offset`, or just `offset..offset + 1` if no such batch
+    /// is found. It is only a hint: no checksum is verified, and errors are left to the read.
     pub(crate) fn batch_around(&self, offset: i64) -> Range<i64> {
         let lookup = self
             .check_range(offset)
@@ -123,7 +152,8 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Fails unless a reader may begin at this offset.
+    /// Fails unless the log is online, and `offset` lies between the log start offset (`earliest`)
+    /// and the high watermark, both included.
     pub(crate) fn check_range(&self, offset: i64) -> Result<(), Error> {
         self.check_online()?;
         if offset < self.earliest || offset > self.high_watermark() {
@@ -140,7 +170,10 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Records damage that a read has met, logs it once, and returns the error for the reader.
+    /// Records damage that a read has met, logs it the first time, and returns the reader's error.
+    ///
+    /// The damage begins at `position` in the segment with the base offset `segment`. The offsets
+    /// `offset..next` are lost, and a reader can continue at `next`.
     pub(in crate::storage) fn damage(
         &mut self,
         segment: i64,
@@ -148,7 +181,8 @@ impl<F: Fs> Log<F> {
         offset: i64,
         next: i64,
     ) -> Error {
-        if self.health.note_damage(segment, position, (offset, next)) {
+        let is_new = self.health.note_damage(segment, position, (offset, next));
+        if is_new {
             self.context.has_new_damage.set(true);
             log::error!(
                 "{} is damaged: offset={offset} position={position} of {segment:020}.log, reading continues at offset {next}; `mini-broker repair DIR --from BACKUP` previews the repair",
@@ -164,7 +198,8 @@ impl<F: Fs> Log<F> {
     }
 }
 
-/// Reports damage at the offset that the reader has requested.
+/// Makes a `Corrupt` error name the `offset` that the reader requested, and not the later one at
+/// which the search met the damage.
 pub(super) fn reported_at(offset: i64, error: Error) -> Error {
     match error {
         Error::Corrupt(damage) => Error::Corrupt(Damage { offset, ..damage }),

@@ -1,16 +1,22 @@
-//! Reading a log: from an offset or a time to records, or to the bytes that hold them.
+//! Reads a log: finds the batch for an offset or a timestamp, and returns stored bytes or decoded
+//! records from there on.
+//!
+//! A Kafka Fetch takes this path: `batches.rs` asks `range.rs` for a range of a segment file,
+//! `lookup.rs` finds where the range begins, and `check.rs` verifies its checksums. The range is
+//! then sent without decoding. Records are decoded only for a client that cannot take them as
+//! stored.
 //!
 //! Read the files in this order:
 //!
 //! | Subject | Files |
 //! |---|---|
-//! | from an offset to its batch | `lookup.rs`, `open.rs` |
+//! | finding the batch that holds an offset | `lookup.rs`, `open.rs` |
 //! | sending batches as they are stored | `range.rs`, `check.rs`, `check_ahead.rs` |
-//! | what each protocol makes of that | `batches.rs` (Kafka), `fetch.rs` (the line protocol), `select.rs` (share groups) |
+//! | the read of each protocol | `batches.rs` (Kafka), `fetch.rs` (the broker's text protocol), `select.rs` (share groups) |
 //! | decoding records | `records.rs`, `limits.rs`, `committed.rs` |
-//! | from a time to an offset | `times.rs` |
-//! | in the background | `prefetch.rs`, `scrub.rs` |
-//! | for people who inspect a log | `explain.rs`, `overview.rs` |
+//! | finding the offset for a timestamp | `times.rs` |
+//! | loading and verifying in the background | `prefetch.rs`, `scrub.rs` |
+//! | describing a log to an operator | `explain.rs`, `overview.rs` |
 
 #![forbid(unsafe_code)]
 

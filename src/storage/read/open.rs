@@ -1,4 +1,8 @@
-//! Opens a segment for a read.
+//! Gives readers one view, [`Segment`], of any segment of a log, whether active or sealed.
+//!
+//! The log holds the active segment's files itself. A sealed segment's files are opened on demand,
+//! and kept in a cache that all logs share. [`Log::with_segment`] hides that difference, and ends
+//! the view at the high watermark, so that no reader sees unpublished records.
 
 #![forbid(unsafe_code)]
 
@@ -16,37 +20,42 @@ use crate::storage::segment::walk::Bounds;
 use crate::storage::segment::window::{MemoryRange, Window};
 use crate::storage::segment::{SealedName, Segment};
 
-/// A larger read buffer is freed. This fits batches of the default maximum size, so that a replay
-/// does not allocate for each.
+/// The shared read buffer is freed after a read that has grown it beyond this size. The size fits
+/// the largest batches that are allowed by default, so that a consumer of such batches does not
+/// cause an allocation for each.
 const READ_BUFFER_BYTES_MAX: usize = 2 << 20;
 
 impl<F: Fs> Log<F> {
-    /// Opens a segment, and lends it to `read`. All logs share one read buffer, which the segment
-    /// has for that time. An error of `read` gets the name of the file.
+    /// Opens the segment with the base offset `base`, and passes it to `read`. An error gets the
+    /// path of the segment's `.log` file.
+    ///
+    /// All logs share one read buffer, which the segment borrows for the duration of the call.
     pub(in crate::storage) fn with_segment<T>(
         &self,
         base: i64,
         read: impl FnOnce(&mut Segment<'_, F>) -> io::Result<T>,
     ) -> Result<T, Error> {
-        let failed = |error| Error::io("read", &segment_file(&self.dir, base, "log"))(error);
+        let with_path = |error| Error::io("read", &segment_file(&self.dir, base, "log"))(error);
         let active = &self.segments.active;
+        // These own the open files that the branches below borrow from.
         let (active_file, sealed);
         let (file, index, time_index, layout) = if base == active.base {
-            active_file = active.log.get().map_err(failed)?;
+            active_file = active.log.get().map_err(with_path)?;
             (&active_file, &active.index, &active.time, active.layout)
         } else {
-            sealed = self.open_sealed(base).map_err(failed)?;
+            sealed = self.open_sealed(base).map_err(with_path)?;
             (&sealed.log, &sealed.index, &sealed.time, sealed.layout)
         };
-        let (upper, size) = self.visible_end(base);
+        let (end_offset, size) = self.visible_end(base);
         let tail = self.cached_tail(base);
         let buffer = self.context.read_buffer.take();
+        // A `Window` is a buffered reader of the file's first `size` bytes.
         let mut window = Window::new(&**file, size, LOOKUP_CHUNK_BYTES, buffer);
         window.cached = tail.as_deref();
         let mut segment = Segment {
             bounds: Bounds {
                 base,
-                upper,
+                upper: end_offset,
                 layout,
             },
             file,
@@ -61,11 +70,13 @@ impl<F: Fs> Log<F> {
         if buffer.capacity() <= READ_BUFFER_BYTES_MAX {
             self.context.read_buffer.replace(buffer);
         }
-        result.map_err(failed)
+        result.map_err(with_path)
     }
 
-    /// The offset and the position at which a segment ends for readers. That is the high watermark,
-    /// if it lies in this segment. The callers must keep readers out of later segments.
+    /// The end offset and the size of a segment, as readers see it. For the segment that has the
+    /// high watermark, these are the high watermark and its position.
+    ///
+    /// A segment after that one is not limited here, so callers must keep readers out of it.
     #[inline]
     pub(super) fn visible_end(&self, base: i64) -> (i64, u64) {
         let published = self.marks.published();
@@ -83,15 +94,19 @@ impl<F: Fs> Log<F> {
         if let Some(files) = self.renames.files_of(base) {
             return Ok(files);
         }
-        let open = || {
+        let open_files = || {
+            // A time index that no longer has its remembered checksum is rebuilt.
             let checksum = self.segments.append_times().index_checksum(base);
-            SealedFiles::open(&self.context.fs, &self.sealed_name(base), checksum)
-                .inspect(|files| self.segments.trust_time_index(base, files))
+            let files = SealedFiles::open(&self.context.fs, &self.sealed_name(base), checksum)?;
+            self.segments.trust_time_index(base, &files);
+            Ok(files)
         };
-        let open = || self.context.files.with_descriptors(open);
-        self.context.handles.get(self.id, base, open)
+        // `with_descriptors` closes idle files and retries if no descriptor is free.
+        let open_on_miss = || self.context.files.with_descriptors(open_files);
+        self.context.handles.get(self.id, base, open_on_miss)
     }
 
+    /// What is needed to open a segment's files by name, and to check or rebuild its indexes.
     pub(in crate::storage) fn sealed_name(&self, base: i64) -> SealedName<'_> {
         SealedName {
             dir: &self.dir,
@@ -102,13 +117,18 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Keeps the most recent of the following writes in memory, for readers at the end of the log.
+    /// From now on, keeps this log's newest writes in memory (the *tail cache*), so that readers at
+    /// the end of the log need not read the file.
     pub(crate) fn enable_tail_cache(&self) {
         self.context.tails.enable(self.id);
     }
 
+    /// The bytes of the segment at `base` that the tail cache has, if any.
     pub(super) fn cached_tail(&self, base: i64) -> Option<Rc<MemoryRange>> {
-        // Compaction can rewrite any segment but the active one.
-        (base == self.segments.active.base).then(|| self.context.tails.get(self.id, base))?
+        // Compaction can rewrite a sealed segment, so cached bytes of one may be out of date.
+        if base != self.segments.active.base {
+            return None;
+        }
+        self.context.tails.get(self.id, base)
     }
 }

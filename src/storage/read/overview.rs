@@ -1,4 +1,8 @@
-//! A log for people who look at it: its segments one after another, the rows of an index, the steps of a search in it.
+//! Describes a log's segments and indexes to an operator, for the `SEGMENTS` command and other
+//! tools that inspect a partition. No produce or fetch request depends on this file.
+//!
+//! A segment is identified by its base offset, `base`. The public names call an index entry a
+//! *row*, and the results number the entries from 1.
 
 #![forbid(unsafe_code)]
 
@@ -15,7 +19,8 @@ use crate::storage::segment::offset_lookup::{Outcome, Purpose};
 use crate::storage::segment::sparse_index::probed;
 
 impl<F: Fs> Log<F> {
-    /// The base of the first segment behind that one, or of the first of all.
+    /// Steps through the segments: returns the base offset of the first segment for `None`, and
+    /// otherwise that of the segment after `base`. There is none after the active segment.
     #[must_use]
     pub fn segment_after(&self, base: Option<i64>) -> Option<i64> {
         match base {
@@ -34,23 +39,26 @@ impl<F: Fs> Log<F> {
         self.segments.append_times().get(*base)
     }
 
-    /// A segment. `retention_at` is left out: retention itself knows it.
+    /// Describes one segment. `retention_at` stays `None`, for the caller to fill in from
+    /// retention's rules.
     ///
     /// # Errors
     /// `Io`.
     pub fn segment_overview(&mut self, base: i64) -> Result<SegmentOverview, Error> {
         let info = self.segment_info(base)?;
-        let end = self.segments.next_base(base);
+        let next_base = self.segments.next_base(base);
+        let first_dirty_offset = self.cleaned.dirty();
         Ok(SegmentOverview {
             info,
-            is_active: end.is_none(),
-            is_compacted: end.is_some_and(|end| end <= self.cleaned.dirty()),
+            is_active: next_base.is_none(),
+            is_compacted: next_base.is_some_and(|end| end <= first_dirty_offset),
             damaged: self.health.damaged_in(base).collect(),
             retention_at: None,
         })
     }
 
-    /// At most `max` rows of a segment's index, evenly over all of it. `None` where there is no such segment.
+    /// A sample of at most `max` evenly spaced entries of a segment's offset index. `None` if there
+    /// is no such segment.
     ///
     /// # Errors
     /// `Io`.
@@ -60,12 +68,13 @@ impl<F: Fs> Log<F> {
         }
         self.with_segment(base, |segment| {
             let entries = segment.index.len();
-            let max = usize::try_from(max)
+            let sample_size = usize::try_from(max)
                 .unwrap_or(usize::MAX)
                 .clamp(1, entries.max(1));
-            // The last row is always among them, and the first where there is room for two.
-            let numbers =
-                (0..max).map(|at| (at * entries.saturating_sub(1)).div_ceil((max - 1).max(1)));
+            // The sample begins with the first entry, and ends with the last if it has room for
+            // two. For example, 4 of 10 entries are those at 0, 3, 6 and 9.
+            let (last_entry, steps) = (entries.saturating_sub(1), (sample_size - 1).max(1));
+            let numbers = (0..sample_size).map(|step| (step * last_entry).div_ceil(steps));
             Ok(Some(IndexRows {
                 bytes: segment.size(),
                 entries: entries as u64,
@@ -74,19 +83,25 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// The rows at which the search for an offset looks in a segment's index, in their order.
+    /// The entries of a segment's offset index that the binary search for `offset` visits, in
+    /// order.
     ///
     /// # Errors
     /// `Io`.
     pub fn index_probes(&mut self, base: i64, offset: i64) -> Result<Vec<IndexRow>, Error> {
         self.with_segment(base, |segment| {
-            let (count, _) = segment.index.search_offset(segment.relative(offset));
-            Ok(rows(segment, probed(segment.index.len(), count)))
+            let (entries_up_to_offset, _) = segment.index.search_offset(segment.relative(offset));
+            // The result of a binary search determines which entries it has visited.
+            let visited = probed(segment.index.len(), entries_up_to_offset);
+            Ok(rows(segment, visited))
         })
     }
 
-    /// The first row of a segment's time index at or after a time, from 1, and how many rows there are. `None` where no row is that late: the
-    /// newest records have none yet.
+    /// Finds the first entry of a segment's time index at or after `timestamp`. Returns its number,
+    /// counted from 1, and the number of entries.
+    ///
+    /// `None` if all entries are earlier. The segment may still have such a record, because its
+    /// newest records have no entry yet.
     ///
     /// # Errors
     /// `Io`.
@@ -100,7 +115,7 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// What SEGMENTS shows.
+    /// A summary of each segment, oldest first, as the `SEGMENTS` command shows them.
     ///
     /// # Errors
     /// `Io`.
@@ -109,9 +124,10 @@ impl<F: Fs> Log<F> {
         bases.iter().map(|&base| self.segment_info(base)).collect()
     }
 
-    /// A sealed segment is read once, and then remembered.
+    /// The summary of one segment. That of a sealed segment is read from its files once, and
+    /// cached.
     pub(super) fn segment_info(&mut self, base: i64) -> Result<SegmentInfo, Error> {
-        // After a failed roll, an empty active segment may have no file.
+        // An empty active segment is not opened, because after a failed roll it may have no file.
         if base == self.segments.active.base && base >= self.marks.next() {
             return Ok(SegmentInfo {
                 base_offset: base,
@@ -126,12 +142,13 @@ impl<F: Fs> Log<F> {
             Some(info) => info,
             None => self.with_segment(base, describe)?,
         };
-        // The segment with the high watermark may still grow for readers.
+        // The segment with the high watermark is not cached, because it may still grow for readers.
         if base != self.marks.published().base
             && let Some(known) = self.segments.known_mut(base)
         {
             known.info = Some(info);
         }
+        // `info.records` counts offsets. For a compacted segment, compaction has the true count.
         let counted = self.cleaned.records().get(&base);
         Ok(SegmentInfo {
             records: counted.copied().unwrap_or(info.records),
@@ -139,22 +156,27 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// How many records readers can reach; where compaction removed some, as its last round counted them.
+    /// The number of records that readers can reach: the offsets from the log start offset to the
+    /// high watermark, less those that compaction has removed.
     pub fn record_count(&self) -> u64 {
         let offsets = self.marks.published().offset.abs_diff(self.earliest);
-        let removed = self.cleaned.records().iter().filter_map(|(&base, &count)| {
-            self.segments.sealed().get(&base)?;
-            let next = self
-                .segments
-                .next_base(base)
-                .filter(|next| *next > self.earliest)?;
-            let span = next.abs_diff(base.max(self.earliest));
-            Some(span.saturating_sub(count))
-        });
-        offsets.saturating_sub(removed.sum())
+        let mut removed = 0;
+        // Compaction has counted the records that it kept in each segment.
+        for (&base, &kept) in self.cleaned.records() {
+            if !self.segments.sealed().contains_key(&base) {
+                continue;
+            }
+            let end = self.segments.sealed_end(base);
+            if end > self.earliest {
+                let readable_offsets = end.abs_diff(base.max(self.earliest));
+                removed += readable_offsets.saturating_sub(kept);
+            }
+        }
+        offsets.saturating_sub(removed)
     }
 }
 
+/// The entries of the segment's offset index with these numbers, which count from 0.
 fn rows<F: Fs>(segment: &Segment<'_, F>, numbers: impl Iterator<Item = usize>) -> Vec<IndexRow> {
     let rows = numbers.filter_map(|number| {
         let row = segment.index.get(number)?;
@@ -167,11 +189,12 @@ fn rows<F: Fs>(segment: &Segment<'_, F>, numbers: impl Iterator<Item = usize>) -
     rows.collect()
 }
 
+/// Reads the summary of a segment from its files.
 fn describe<F: Fs>(segment: &mut Segment<'_, F>) -> io::Result<SegmentInfo> {
     let (base, end) = (segment.bounds.base, segment.intact_end_offset()?);
-    let first_timestamp = timestamp_at(segment, base, false)?;
+    let first_timestamp = timestamp_at(segment, base, WhichRecord::First)?;
     let last_timestamp = if end > base {
-        timestamp_at(segment, end - 1, true)?
+        timestamp_at(segment, end - 1, WhichRecord::Last)?
     } else {
         None
     };
@@ -185,12 +208,19 @@ fn describe<F: Fs>(segment: &mut Segment<'_, F>) -> io::Result<SegmentInfo> {
     })
 }
 
-/// The timestamp of the first or last record of the batch at an offset. If its records are gone or
-/// cannot be decoded, it is the largest timestamp in its header.
+#[derive(Clone, Copy)]
+enum WhichRecord {
+    First,
+    Last,
+}
+
+/// The timestamp of the first or the last record of the batch at `offset`; `None` if no intact
+/// batch is found. If the batch is empty or cannot be decoded, the largest timestamp in its header
+/// is used.
 fn timestamp_at<F: Fs>(
     segment: &mut Segment<'_, F>,
     offset: i64,
-    is_last: bool,
+    which: WhichRecord,
 ) -> io::Result<Option<i64>> {
     let start = segment.search_index(offset)?;
     let lookup = segment.scan(start, offset, Purpose::Decode(CrcMode::Check))?;
@@ -202,11 +232,11 @@ fn timestamp_at<F: Fs>(
     if let Ok((_, content)) = found.layout.content(batch) {
         let read = |records: StoredRecords<'_>| {
             let mut timestamps = records.map(|stored| stored.record.timestamp);
-            timestamp = if is_last {
-                timestamps.last()
-            } else {
-                timestamps.next()
+            timestamp = match which {
+                WhichRecord::First => timestamps.next(),
+                WhichRecord::Last => timestamps.last(),
             };
+            // Tells the decoder that the batch is no longer needed.
             true
         };
         let _ = segment.decoder.with_records(content, read);

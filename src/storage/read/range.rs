@@ -1,4 +1,14 @@
-//! Reads batches as a range of their file, which is sent without decoding: Kafka's `LogSegment.read`.
+//! Chooses the range of a segment file that answers a fetch: Kafka's `LogSegment.read`.
+//!
+//! The range holds whole batches, and is sent to the client as it is stored, without decoding.
+//! [`Log::read_stored`] takes these steps:
+//!
+//! 1. Find the batch that holds the requested offset (`lookup.rs`).
+//! 2. Extend the range over the following batches of that segment, up to the size limit. The result
+//!    is a [`Candidate`].
+//! 3. Shorten it if it passes the end of what the client may read, such as the last stable offset.
+//! 4. Unless the batches were appended recently, verify them, and end before any damage
+//!    (`check.rs`).
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -10,27 +20,31 @@ use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::segment::offset_lookup::{Found, Outcome};
 
-/// How much a reader takes as batches.
+/// The size limits of one read of batches.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchLimits {
-    /// Bytes of all batches.
+    /// The largest total size of the batches.
     pub max_bytes: u64,
-    /// Bytes that may be converted or copied, which take memory until they are sent.
+    /// How many of those bytes may be held in memory until they are sent, because they were
+    /// converted or come from a cache. A range of a file does not count.
     pub made_bytes: u64,
     /// Whether the first batch is returned whatever its size: Kafka's `minOneMessage`.
     pub has_to: bool,
 }
 
-/// The protocol of the client, which decides what it can take as it is stored.
+/// The client's protocol, which decides what can be sent to it without conversion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
-    /// Takes only record format 3. It skips markers and aborted batches by itself.
+    /// Understands only Kafka's record batches (format 3). The client itself skips transaction
+    /// markers and aborted batches.
     Kafka,
-    /// Takes formats 1 and 2, and format 3 on request. It knows nothing of transactions.
+    /// The broker's text protocol. It understands the broker's own record formats 1 and 2, and
+    /// format 3 if the client has asked for that. It knows nothing of transactions.
     Line { takes_batches: bool },
 }
 
 impl Protocol {
+    /// Whether the client understands this record format.
     fn takes(self, layout: Layout) -> bool {
         match self {
             Self::Kafka => layout == Layout::V3,
@@ -39,32 +53,39 @@ impl Protocol {
     }
 }
 
+/// The result of [`Log::read_stored`].
 pub(super) enum RangeRead {
-    /// The first batch may begin before the offset that was requested.
+    /// The batches to send, and the offsets that they span. The first batch may begin before the
+    /// requested offset.
     Batches {
         range: FileRange,
         offsets: Range<i64>,
     },
     /// There is no new record, or the first batch exceeds the limit.
     Nothing,
-    /// Compaction or a power cut has left no record at these offsets.
+    /// No record is left at the requested offsets, because of compaction or a power cut.
     Gap,
     /// The client cannot take the stored bytes, so the records must be converted.
     NeedsConversion,
 }
 
-/// Whole batches of one segment, which have not been checked yet.
+/// A range of whole batches in one segment that fits the limits, but has not been verified yet.
 pub(super) struct Candidate<T> {
+    /// The segment's `.log` file.
     pub(super) file: Rc<T>,
+    /// The first batch, with its segment and position.
     pub(super) first: Found,
     /// The position after the last batch.
     pub(super) end: u64,
+    /// The offset at which the reader continues after the range.
     pub(super) next_offset: i64,
 }
 
 impl<F: Fs> Log<F> {
-    /// The batches of one segment that hold the first of these offsets, within the limits. The range
-    /// ends before any damage, so that the next read begins with the error.
+    /// Reads batches of one segment within the limits. `offsets` runs from the requested offset to
+    /// the end of what the client may read: the high watermark or the last stable offset.
+    ///
+    /// The range ends before any damaged batch, so that the client's next read gets the error.
     #[inline]
     pub(super) fn read_stored(
         &mut self,
@@ -76,7 +97,7 @@ impl<F: Fs> Log<F> {
         if offsets.is_empty() {
             return Ok(RangeRead::Nothing);
         }
-        let found = self.find_batch(offsets.start, self.send_from(offsets.start))?;
+        let found = self.find_batch(offsets.start, self.send_purpose_at(offsets.start))?;
         let Some(first) = found.filter(|first| first.head.first_offset < offsets.end) else {
             return Ok(RangeRead::Gap);
         };
@@ -90,6 +111,7 @@ impl<F: Fs> Log<F> {
         if protocol != Protocol::Kafka
             && transactions.may_overlap(offsets.start, candidate.next_offset)
         {
+            // Markers and aborted records must be filtered out for this client.
             return Ok(RangeRead::NeedsConversion);
         }
         if candidate.next_offset > offsets.end {
@@ -106,7 +128,8 @@ impl<F: Fs> Log<F> {
         Ok(RangeRead::Batches { range, offsets })
     }
 
-    /// The batches from `first` on that fit the limits; `None` if not even the first does.
+    /// The batches from `first` on that fit the limits. `None` if not even `first` fits, and the
+    /// limits do not demand at least one batch.
     #[inline]
     fn candidate(
         &self,
@@ -114,20 +137,25 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
         protocol: Protocol,
     ) -> Result<Option<Candidate<F::File>>, Error> {
+        // The high watermark always lies at the end of a batch. An earlier segment may have stray
+        // bytes at its end after a power cut.
         let ends_with_batch = first.base == self.marks.published().base;
+        let min_one_batch = limits.has_to;
         self.with_segment(first.base, |segment| {
-            let (end, next_offset) =
+            let (end, next_batch_offset) =
                 segment.range_end(&first, limits.max_bytes, ends_with_batch)?;
-            if !limits.has_to && u64::from(first.head.length) > limits.max_bytes {
+            if !min_one_batch && u64::from(first.head.length) > limits.max_bytes {
                 return Ok(None);
             }
-            let next_offset = match next_offset {
-                Some(next_offset) => next_offset,
+            let next_offset = match next_batch_offset {
+                Some(offset) => offset,
+                // The range reaches the end of the segment, which may have lost its last records.
                 // A line client continues at the offset that it is given, and must not be led past
-                // lost records. A Kafka client continues after the last batch that it received.
+                // such a loss. A Kafka client continues after the last batch that it received.
                 None if protocol != Protocol::Kafka && self.may_lack_records(first.base) => {
                     segment.intact_end_offset()?
                 }
+                // The segment's end offset.
                 None => segment.bounds.upper,
             };
             segment.read_ahead(first.position..end, limits.max_bytes);
@@ -140,9 +168,9 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// Ends a range before the batch that begins at `offset`, such as the last stable offset.
+    /// Ends `candidate` before the batch that begins at `offset`.
     fn shorten(&mut self, candidate: &mut Candidate<F::File>, offset: i64) -> Result<(), Error> {
-        match self.lookup_or_rebuild(offset, self.send())?.outcome {
+        match self.lookup_or_rebuild(offset, self.send_purpose())?.outcome {
             Outcome::Found(Found { position, .. }) | Outcome::Damaged { position, .. } => {
                 candidate.end = candidate.end.min(position);
             }
@@ -152,8 +180,12 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Bytes of a segment for a response. They come from the tail cache if they are there and at
-    /// most `copy_bytes_max` long. Otherwise the file counts as in use until they are sent.
+    /// Turns the positions `bytes` of a segment into a range that a response can send.
+    ///
+    /// The range refers to the tail cache (the log's newest writes, kept in memory) if all its
+    /// bytes are there, and are at most `copy_bytes_max`. Otherwise it refers to the file, which is
+    /// then recorded as in use, so that retention and compaction know that a response still needs
+    /// it.
     pub(super) fn lend_range(
         &mut self,
         base: i64,

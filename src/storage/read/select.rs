@@ -87,7 +87,7 @@ impl<F: Fs> Log<F> {
     ) -> Result<Selection, Error> {
         let Range { start, end } = wanted.offsets;
         self.check_range(start)?;
-        let found = self.find_batch(start, self.send())?;
+        let found = self.find_batch(start, self.send_purpose())?;
         let Some(first) = found.filter(|first| first.head.first_offset < end) else {
             return Ok(Selection::skipping(end));
         };
