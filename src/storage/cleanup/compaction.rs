@@ -1,11 +1,19 @@
-//! Compaction: the last record of each key stays, with its offset, its bytes and its place among the others.
+//! Runs one *round* of log compaction, which keeps only the last record of each key. The records
+//! that remain keep their offsets, their contents and their order. The rules are those of Kafka's
+//! `Cleaner` and `LogCleanerManager`, and the active segment is never cleaned.
 //!
-//! A round has two passes, both done in slices so that the event loop never waits for one: the first notes the last offset of each
-//! key from the first dirty offset on, as far as its memory reaches; the second copies every sealed segment below that point to a
-//! `.cleaned` file, leaving out what the map knows a later record for, and replaces the segment (or several small neighbours) by it. The
-//! active segment is never cleaned.
+//! A round ([`Cleaning`]) has three phases:
 //!
-//! Kafka's `Cleaner` and `LogCleanerManager` are the source of the rules.
+//! 1. **Build the offset map.** Read the *dirty* records, those that no earlier round has seen, and
+//!    note the last offset of each key. If the map fills up, the round covers only the offsets read
+//!    so far, and leaves the rest to the next round.
+//! 2. **Merge.** Go through all sealed segments below the end of the map. A *merge* (`copy.rs`)
+//!    copies one segment, or several small neighbours, to a new segment that replaces them. It
+//!    leaves out each record for whose key the map has a later offset.
+//! 3. **Checkpoint.** Write how far the log is clean to the partition's file `cleaned`.
+//!
+//! The broker calls `Cleaning::advance` again and again. Each call does one short *slice* of the
+//! work, so that the event loop can serve clients in between.
 
 #![forbid(unsafe_code)]
 
@@ -23,39 +31,51 @@ use crate::storage::log::health::Obstacle;
 use crate::storage::names::segment_file;
 use crate::storage::segment::output::Output;
 
-/// The smallest entry of one record: what the number of dirty records is estimated by.
-const ENTRY_BYTES_MIN: u64 = 22;
+/// The smallest stored size of a record in formats 1 and 2, which store records singly. It bounds
+/// the number of records in a given number of bytes.
+const RECORD_BYTES_MIN: u64 = 22;
 
-/// A round in progress.
+/// The size of an entry of the time index, the larger of the two kinds of index entry.
+const TIME_INDEX_ENTRY_BYTES: u64 = 12;
+
+/// A round of compaction in progress.
 #[derive(Debug)]
 pub struct Cleaning<F: Fs> {
+    /// The offset map, and the range of offsets that it covers (`dirty..end`).
     keys: RoundKeys,
-    pass: Pass<F>,
+    phase: Phase<F>,
+    /// The records that the current slice has read. Its memory is reused by the next slice.
     chunk: Chunk,
     stats: CleanStats,
-    /// Whether the round has begun a merge of several segments.
-    has_merged: bool,
-    /// A merge joins segments only up to this size.
+    /// Whether the round has begun a merge of more than one segment.
+    has_joined_segments: bool,
+    /// A merge joins segments only up to this size. The broker sets it from the free disk space.
     pub(crate) merge_bytes_max: u64,
 }
 
 #[derive(Debug)]
-enum Pass<F: Fs> {
-    /// The first: up to (not including) the segment with this base.
-    Map { at: Place, until: i64 },
-    /// The second: the next merge begins with the first segment at or above this base.
-    Next { from: i64 },
-    /// The second, within a merge.
+enum Phase<F: Fs> {
+    /// Phase 1. It continues reading at `at`, and ends before the segment with the base offset
+    /// `until`.
+    BuildMap { at: Place, until: i64 },
+    /// Phase 2, between merges. The next one begins with the first segment whose base offset is at
+    /// least `from`. See also [`FIRST_SEGMENT`] and [`ROUND_OVER`].
+    NextMerge { from: i64 },
+    /// Phase 2, within a merge.
     Merge(Box<Merge<F>>),
-    /// The end of the round is being written to the file `cleaned`.
-    Note(Task<Result<(), Error>>),
+    /// Phase 3. Another thread is writing the file `cleaned`.
+    Checkpoint(Task<Result<(), Error>>),
 }
 
-/// `Pass::Next` from here on: the round is over or given up.
-const NO_MORE: i64 = i64::MAX;
+/// The `from` of [`Phase::NextMerge`] at the start of phase 2. It is below all segments.
+const FIRST_SEGMENT: i64 = i64::MIN;
+
+/// The `from` of [`Phase::NextMerge`] once the round has finished or was abandoned.
+const ROUND_OVER: i64 = i64::MAX;
 
 impl<F: Fs> Cleaning<F> {
-    /// Begins a round with a key map of at most `map_bytes`; `None` where there is nothing to clean.
+    /// Begins a round with an offset map of at most `map_bytes`. `None` if there is nothing to
+    /// clean, or the log cannot be cleaned right now.
     ///
     /// # Errors
     /// `Io`.
@@ -65,13 +85,14 @@ impl<F: Fs> Cleaning<F> {
         now_ms: i64,
     ) -> Result<Option<Self>, Error> {
         if log.renames.is_replacing() || log.renames.is_leaving() {
-            // Files are changing names.
+            // Retention or an earlier round is still renaming segment files.
             return Ok(None);
         }
         let Some(dirtiness) = log.dirtiness(now_ms)? else {
             return Ok(None);
         };
         let dirty = log.first_dirty();
+        // The first offset that must not be cleaned yet, for example under `min.compaction.lag.ms`.
         let until = log.uncleanable(dirty, now_ms)?;
         let base = log.segments.floor(dirty);
         log::info!(
@@ -79,19 +100,22 @@ impl<F: Fs> Cleaning<F> {
             log.label(),
             dirtiness.bytes
         );
+        // Tombstones below this offset have outlived `delete.retention.ms`, and are removed too.
         let tombstones_end = log
             .cleaned
             .tombstones_end(log.config.delete_retention_ms, |time, kept_ms| {
                 log.context.age_ms(time, now_ms, kept_ms)
             });
-        // No more keys than records, and no more records than offsets.
+        // The map needs room for at most one key for each dirty record. The number of offsets
+        // bounds the number of records. So does their size, except in batches, which may be
+        // compressed.
         let offsets = until.saturating_sub(dirty).unsigned_abs();
-        let records = if has_batches(log, base, until)? {
+        let records_max = if has_batches(log, base, until)? {
             offsets
         } else {
-            offsets.min(dirtiness.bytes / ENTRY_BYTES_MIN)
+            offsets.min(dirtiness.bytes / RECORD_BYTES_MIN)
         };
-        let map = OffsetMap::new(map_bytes, records, offsets)
+        let map = OffsetMap::new(map_bytes, records_max, offsets)
             .map_err(Error::io("allocation for", &log.dir))?;
         Ok(Some(Self {
             keys: RoundKeys {
@@ -101,37 +125,40 @@ impl<F: Fs> Cleaning<F> {
                 tombstones_end,
                 now_ms,
             },
-            pass: Pass::Map {
+            phase: Phase::BuildMap {
                 at: Place::start(base),
                 until,
             },
             chunk: Chunk::default(),
             stats: CleanStats::default(),
-            has_merged: false,
+            has_joined_segments: false,
             merge_bytes_max: u64::MAX,
         }))
     }
 
-    /// Continues a round for about `budget_bytes` of reading. After an error the round is over: its files are removed, and damage keeps the log
-    /// from being cleaned until a restart or a change of its settings.
+    /// Does the next slice of the round, which reads about `budget_bytes`.
     ///
     /// # Errors
-    /// `Io`; `Corrupt` where a source is damaged.
+    /// `Io`, or `Corrupt` if a segment is damaged. The round is then abandoned, and its temporary
+    /// files are removed. After damage, the log is not cleaned again until a restart or a change of
+    /// its settings.
     pub(crate) fn advance(
         &mut self,
         log: &mut Log<F>,
         budget_bytes: u64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        if !log.config.compacts_now() && !log.renames.has_coming() {
+        // Stop if the topic is no longer compacted, but not in the middle of replacing segments.
+        let is_replacing_segments = log.renames.has_coming();
+        if !log.config.compacts_now() && !is_replacing_segments {
             self.abandon(log);
             return Ok(CleanProgress::Aborted);
         }
-        let result = match &mut self.pass {
-            Pass::Map { .. } => self.map_slice(log, budget_bytes),
-            &mut Pass::Next { from } => self.next_merge(log, from, now_ms),
-            Pass::Merge(_) => self.merge_slice(log, budget_bytes, now_ms),
-            Pass::Note(work) => {
+        let result = match &mut self.phase {
+            Phase::BuildMap { .. } => self.build_map_slice(log, budget_bytes),
+            &mut Phase::NextMerge { from } => self.next_merge(log, from, now_ms),
+            Phase::Merge(_) => self.merge_slice(log, budget_bytes, now_ms),
+            Phase::Checkpoint(work) => {
                 if work.is_over() {
                     self.end_round(log)
                 } else {
@@ -149,51 +176,58 @@ impl<F: Fs> Cleaning<F> {
         result
     }
 
-    /// Removes the files of a round that is given up. A replacement that has begun is finished first, and its old files are returned.
+    /// Gives the round up, and removes its temporary files. If a merge has already begun to replace
+    /// its segments, that is finished first, and their old files are returned for the caller to
+    /// delete.
     pub(crate) fn abandon(&mut self, log: &mut Log<F>) -> Option<Replaced<F::File>> {
-        match std::mem::replace(&mut self.pass, Pass::Next { from: NO_MORE }) {
-            Pass::Merge(mut merge) => merge.abandon(log),
-            Pass::Map { .. } | Pass::Next { .. } | Pass::Note(_) => None,
+        match std::mem::replace(&mut self.phase, Phase::NextMerge { from: ROUND_OVER }) {
+            Phase::Merge(mut merge) => merge.abandon(log),
+            Phase::BuildMap { .. } | Phase::NextMerge { .. } | Phase::Checkpoint(_) => None,
         }
     }
 
-    /// One slice of a merge; takes its result when it is over.
+    /// One slice of the current merge. If that completes the merge, the round moves on to the
+    /// segments after it.
     fn merge_slice(
         &mut self,
         log: &mut Log<F>,
         budget_bytes: u64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        let Pass::Merge(merge) = &mut self.pass else {
+        let Phase::Merge(merge) = &mut self.phase else {
             return Ok(CleanProgress::More);
         };
         let (keys, chunk) = (&self.keys, &mut self.chunk);
         let progress = merge.advance(log, keys, chunk, budget_bytes, now_ms)?;
-        if let Some(counted) = merge.result() {
-            self.stats.add(counted);
-            let from = merge.last() + 1;
-            self.pass = Pass::Next { from };
+        if let Some(merge_stats) = merge.result() {
+            self.stats.add(merge_stats);
+            let last_source_base = merge.last();
+            let from = last_source_base + 1;
+            self.phase = Phase::NextMerge { from };
         } else if matches!(progress, CleanProgress::Aborted) {
             self.abandon(log);
         }
         Ok(progress)
     }
 
-    fn map_slice(
+    /// One slice of phase 1: reads the next records of one segment, and adds their keys to the map.
+    fn build_map_slice(
         &mut self,
         log: &mut Log<F>,
         budget_bytes: u64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        let Pass::Map { mut at, until } = self.pass else {
+        let Phase::BuildMap { mut at, until } = self.phase else {
             return Ok(CleanProgress::More);
         };
         if !log.segments.sealed().contains_key(&at.base) {
-            self.pass = Pass::Next { from: NO_MORE };
+            // Retention has deleted the segment since the last slice.
+            self.phase = Phase::NextMerge { from: ROUND_OVER };
             return Ok(CleanProgress::Aborted);
         }
-        let next = log.segments.next_base(at.base).unwrap_or(until);
+        let next_base = log.segments.next_base(at.base).unwrap_or(until);
         let Self { keys, chunk, .. } = self;
         let map = &mut keys.map;
+        // Hash the keys of all dirty records. No checksum has been verified in this round yet.
         let ask = Ask {
             map,
             offsets: keys.dirty..i64::MAX,
@@ -201,67 +235,83 @@ impl<F: Fs> Cleaning<F> {
             now_ms: keys.now_ms,
         };
         chunk.fill(log, at, budget_bytes, &ask)?;
-        let mut is_full = false;
-        for seen in &chunk.seen {
-            if let Key::Hashed(key) = seen.key
-                && !map.note(key, seen.head.last_offset)
-            {
-                is_full = true;
-                break;
+
+        // `at` moves past each record that the map has taken.
+        let mut is_map_full = false;
+        for record in &chunk.seen {
+            if let Key::Hashed(key) = record.key {
+                is_map_full = !map.note(key, record.head.last_offset);
+                if is_map_full {
+                    break;
+                }
             }
-            at.pass(&seen.head);
+            at.pass(&record.head);
         }
-        if !is_full {
+        if !is_map_full {
+            // Records within a batch move only the offset of `at`. This moves its position.
             chunk.pass_batches(&mut at);
         }
-        let is_over = chunk.is_end && !is_full;
-        keys.end = if is_over { next } else { at.expected };
-        let at = if is_over { Place::start(next) } else { at };
-        self.pass = if is_full || is_over && next >= until {
-            Pass::Next { from: i64::MIN }
+
+        let is_segment_done = chunk.is_end && !is_map_full;
+        if is_segment_done {
+            at = Place::start(next_base);
+        }
+        // The map now covers all offsets below the next one to be read.
+        keys.end = at.expected;
+        let has_read_all = is_segment_done && next_base >= until;
+        self.phase = if is_map_full || has_read_all {
+            Phase::NextMerge {
+                from: FIRST_SEGMENT,
+            }
         } else {
-            Pass::Map { at, until }
+            Phase::BuildMap { at, until }
         };
         Ok(CleanProgress::More)
     }
 
-    /// Begins the next merge, or ends the round.
+    /// Begins the merge of the next segments from the base offset `from` on, or phase 3 if none is
+    /// left.
     fn next_merge(
         &mut self,
         log: &mut Log<F>,
         from: i64,
         now_ms: i64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        if from == NO_MORE {
+        if from == ROUND_OVER {
             return Ok(CleanProgress::Aborted);
         }
         let Some((&first, _)) = log.segments.sealed().range(from..self.keys.end).next() else {
+            // The time of this round determines when the tombstones that it kept may be removed.
             let retention_ms = log.config.delete_retention_ms;
             log.cleaned.note(self.keys.end, now_ms, retention_ms);
             let (dir, text) = (log.dir.clone(), log.cleaned.text());
             let fs = &log.context.fs;
-            self.pass = Pass::Note(fs.spawn(move |fs| write_marker(fs, &dir, 0, &text)));
+            self.phase = Phase::Checkpoint(fs.spawn(move |fs| write_marker(fs, &dir, 0, &text)));
             return Ok(CleanProgress::More);
         };
-        let sources = sources_from(log, first, self.keys.end, self.merge_bytes_max)?;
+        let sources = choose_sources(log, first, self.keys.end, self.merge_bytes_max)?;
         let path = segment_file(&log.dir, first, "log.cleaned");
         let output =
             Output::create(&log.context.fs, &path, first).map_err(Error::io("create", &path))?;
-        let is_merge = sources.len() > 1;
+        let joins_segments = sources.len() > 1;
         let mut merge = Merge::new(sources, output);
-        // Without the append time of a later source, a crash would give the merged segment the age of an earlier one.
-        // One rewrite covers the round, whose segments are all sealed.
-        merge.stores_append_times = is_merge && !std::mem::replace(&mut self.has_merged, true);
-        self.pass = Pass::Merge(Box::new(merge));
+        // The file `append-times` says when each segment was last appended to, and may lag. If it
+        // lacked a later source, a crash would give the joined segment the age of an earlier one.
+        // Writing it once covers the round, whose segments were all sealed before it began.
+        if joins_segments && !self.has_joined_segments {
+            merge.stores_append_times = true;
+            self.has_joined_segments = true;
+        }
+        self.phase = Phase::Merge(Box::new(merge));
         Ok(CleanProgress::More)
     }
 
-    /// The round was written down, or could not be.
+    /// Finishes the round, after the background write of the file `cleaned` has ended.
     fn end_round(&mut self, log: &mut Log<F>) -> Result<CleanProgress<F::File>, Error> {
-        let next = Pass::Next { from: NO_MORE };
-        if let Pass::Note(work) = std::mem::replace(&mut self.pass, next) {
+        let over = Phase::NextMerge { from: ROUND_OVER };
+        if let Phase::Checkpoint(work) = std::mem::replace(&mut self.phase, over) {
             match work.wait() {
-                // There is room set aside, which this way takes.
+                // Try again on the event loop, which can use the data directory's reserved space.
                 Err(error) if error.is_disk_full() => {
                     log.cleaned.write(&log.context.checkpoints, &log.dir)?;
                 }
@@ -282,25 +332,28 @@ impl<F: Fs> Cleaning<F> {
             self.keys.map.len(),
             stats.without_key
         );
-        if let Ok(none) = OffsetMap::new(0, 0, 0) {
-            // The system needs milliseconds to free so much memory.
-            let map = std::mem::replace(&mut self.keys.map, none);
+        // Freeing a large map takes milliseconds, so swap in an empty one, and let another thread
+        // drop it.
+        if let Ok(empty) = OffsetMap::new(0, 0, 0) {
+            let map = std::mem::replace(&mut self.keys.map, empty);
             log.context.fs.spawn(move |_| drop(map)).leave();
         }
         Ok(CleanProgress::Done(stats))
     }
 
-    /// The size of the copy that is being written, if it is unlikely to fit in `free`; else 0.
+    /// The disk space that is taken by a merge which will probably fail: the size of its output so
+    /// far, if the rest is expected to exceed the `free` bytes. Otherwise 0.
     pub(crate) fn futile_bytes(&self, free: u64) -> u64 {
-        match &self.pass {
-            Pass::Merge(merge) if merge.expected_bytes() > free => merge.unfinished_bytes(),
+        match &self.phase {
+            Phase::Merge(merge) if merge.expected_bytes() > free => merge.unfinished_bytes(),
             _ => 0,
         }
     }
 }
 
-/// The segments from `first` on that may become one: together within `segment.bytes` and 31 bits of offsets, of one layout.
-fn sources_from<F: Fs>(
+/// Chooses the *sources* of a merge: the segment at `first`, and as many of the following segments
+/// below `end` as can be joined with it. Returns the base offset and the size of each.
+fn choose_sources<F: Fs>(
     log: &Log<F>,
     first: i64,
     end: i64,
@@ -308,22 +361,29 @@ fn sources_from<F: Fs>(
 ) -> Result<Vec<(i64, u64)>, Error> {
     let layout = layout_of(log, first)?;
     let mut sources: Vec<(i64, u64)> = Vec::new();
-    let mut bytes = 0;
-    let rows_max = u64::from(log.config.segment_index_bytes) / 12;
-    // Until the round is noted, what the file `cleaned` says of a short segment's length could fit a merged one.
-    let is_torn = log.cleaned.has_torn_end(first);
+    let mut total_bytes = 0;
+    let bytes_max = bytes_max.min(u64::from(log.config.segment_bytes));
+    let index_entries_max = u64::from(log.config.segment_index_bytes) / TIME_INDEX_ENTRY_BYTES;
+    let index_interval = u64::from(log.config.index_interval_bytes.max(1));
+    // A segment with a torn end (bytes that a power cut left after its records) is never joined.
+    // The file `cleaned` identifies that end by the segment's length, and until phase 3 rewrites
+    // the file, a joined segment could happen to match.
+    let is_first_torn = log.cleaned.has_torn_end(first);
     for base in log.segments.sealed_bases(first..end) {
         let size = log.segments.sealed_bytes_in(base..=base);
-        bytes += size;
-        let upper = log.segments.sealed_end(base);
-        let rows = bytes / u64::from(log.config.index_interval_bytes.max(1)) + 2;
-        let fits = !is_torn
-            && bytes <= u64::from(log.config.segment_bytes).min(bytes_max)
-            && i32::try_from(upper - 1 - first).is_ok()
-            && rows < rows_max
-            && !log.cleaned.has_torn_end(base)
-            && (size == 0 || layout_of(log, base)? == layout);
-        if !sources.is_empty() && !fits {
+        total_bytes += size;
+        let last_offset = log.segments.sealed_end(base) - 1;
+        // One entry for each interval, and at most one more at either end.
+        let index_entries = total_bytes / index_interval + 2;
+        // An index stores offsets as 31 bits, relative to the base offset.
+        let fits_one_segment = total_bytes <= bytes_max
+            && i32::try_from(last_offset - first).is_ok()
+            && index_entries < index_entries_max;
+        let is_torn = is_first_torn || log.cleaned.has_torn_end(base);
+        // A segment has one record format, which does not matter if it is empty.
+        let can_join =
+            fits_one_segment && !is_torn && (size == 0 || layout_of(log, base)? == layout);
+        if !sources.is_empty() && !can_join {
             break;
         }
         sources.push((base, size));
@@ -331,8 +391,11 @@ fn sources_from<F: Fs>(
     Ok(sources)
 }
 
-/// Whether the first or the last of these segments holds batches, whose bytes tell nothing of the number of records. Where only others do, the map may be
-/// full early, and the next round goes on.
+/// Whether the first or the last sealed segment in `first..until` holds Kafka's record batches
+/// (format 3), whose size says nothing about the number of records.
+///
+/// The segments in between are not opened. If only those hold batches, the map may be too small and
+/// fill up early, and the next round continues from there.
 fn has_batches<F: Fs>(log: &Log<F>, first: i64, until: i64) -> Result<bool, Error> {
     let mut bases = log
         .segments
@@ -348,6 +411,7 @@ fn has_batches<F: Fs>(log: &Log<F>, first: i64, until: i64) -> Result<bool, Erro
     Ok(false)
 }
 
+/// The record format of the segment at `base`.
 fn layout_of<F: Fs>(log: &Log<F>, base: i64) -> Result<Layout, Error> {
     log.with_segment(base, |segment| Ok(segment.bounds.layout))
 }

@@ -1,15 +1,19 @@
-//! What `cleanup.policy` asks for: retention deletes old segments, and compaction keeps the last
-//! record of each key. The broker calls both in slices.
+//! Removes old records as `cleanup.policy` asks. *Retention* deletes the oldest segments by age or
+//! size. *Compaction* rewrites sealed segments so that only the last record of each key remains.
+//!
+//! The broker has a single event loop, so it runs both in *slices*: calls that do a bounded amount
+//! of work, between which it serves clients. One *round* of compaction cleans one log once, and
+//! takes many slices.
 //!
 //! Read the files in this order:
 //!
 //! | Subject | Files |
 //! |---|---|
-//! | which segments retention deletes | `rules.rs`, `backlog.rs`, `permanent.rs` |
-//! | deleting them | `retention.rs` |
-//! | which log needs compaction | `dirtiness.rs` |
-//! | a round of compaction | `compaction.rs`, `offset_map.rs`, `copy.rs`, `chunk.rs`, `batches.rs`, `progress.rs` |
-//! | previews and warnings | `forecast.rs`, `preview.rs`, `margin.rs`, `late.rs`, `overrun.rs`, `lifetime.rs` |
+//! | deciding which segments retention deletes | `rules.rs`, `backlog.rs`, `permanent.rs` |
+//! | deleting those segments | `retention.rs` |
+//! | deciding which log needs compaction | `dirtiness.rs` |
+//! | running a round of compaction | `compaction.rs`, `offset_map.rs`, `copy.rs`, `chunk.rs`, `batches.rs`, `progress.rs` |
+//! | previews and warnings for operators | `forecast.rs`, `preview.rs`, `margin.rs`, `late.rs`, `overrun.rs`, `lifetime.rs` |
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,15 @@
-//! The rules of retention. They decide by sizes, timestamps, settings and the time, without any I/O.
+//! Decides whether retention deletes a segment. It does no I/O; `retention.rs` does the deleting.
 //!
-//! Three rules are tried in this order: below the log start, over `retention.bytes`, and past
-//! `retention.ms`. [`due`] has them, and [`Retention`] applies them to an open log.
+//! As in Kafka, only a log's oldest segment can be deleted. It is *due* if one of three rules
+//! applies, which [`due`] tries in this order:
+//!
+//! 1. All its offsets are below the log start offset.
+//! 2. The log would still have at least `retention.bytes` without it.
+//! 3. It is older than `retention.ms`.
+//!
+//! [`Retention`] applies these rules to an open log, and adds two safeguards for the third. A jump
+//! of the wall clock does not make a segment older. And after a restore from a backup, a topic that
+//! the rule would empty is on *hold*: nothing in it is deleted by age for a day.
 
 use crate::fs::Fs;
 use crate::record::NO_TIMESTAMP;
@@ -11,14 +19,14 @@ use crate::storage::log::renames::Reason;
 use crate::storage::log::segments::Segments;
 use crate::storage::{Log, LogConfig, LogContext, LogSettings};
 
-/// The facts about a segment that the rules decide by.
+/// What the rules need to know about a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentFacts {
-    /// The offset in its name.
+    /// Its base offset.
     pub base: i64,
-    /// The base of the one behind it, or the log end.
+    /// The base offset of the next segment, or the log end offset for the active segment.
     pub next_base: i64,
-    /// Bytes of its .log.
+    /// The size of its `.log` file.
     pub bytes: u64,
     /// The largest timestamp of its records, milliseconds.
     pub largest_timestamp: Option<i64>,
@@ -27,8 +35,10 @@ pub struct SegmentFacts {
 }
 
 impl SegmentFacts {
-    /// The time from which the age of a segment counts: that of its newest record, or of its last append if the record claims to be from
-    /// later. Records without a timestamp have that of their append.
+    /// The time from which the segment's age counts: its largest record timestamp, but no later
+    /// than its last append. So a timestamp in the future cannot keep a segment for ever.
+    ///
+    /// If only one of the two is known, that one counts. `None` if neither is.
     #[must_use]
     pub fn time(&self) -> Option<i64> {
         let newest = self.largest_timestamp.filter(|time| *time != NO_TIMESTAMP);
@@ -36,13 +46,16 @@ impl SegmentFacts {
         times.into_iter().flatten().min()
     }
 
-    /// The order in which the total limit deletes. It goes by the broker's clock, so that new records with old timestamps are not the first to go.
+    /// When the segment's last record arrived. The limit on the total size of all logs deletes
+    /// segments in this order. It prefers the broker's clock, so that new records with old
+    /// timestamps are not the first to go.
     pub(crate) fn arrival_ms(&self) -> i64 {
         self.last_append_ms.or(self.time()).unwrap_or(i64::MIN)
     }
 }
 
-/// Which rule, if any, takes a log's oldest segment. `total_bytes` counts all segments that are left.
+/// The rule by which a log's `oldest` segment is to be deleted; `None` if it stays. `total_bytes`
+/// is the size of the whole log, including that segment.
 #[must_use]
 pub fn due(
     oldest: &SegmentFacts,
@@ -54,40 +67,48 @@ pub fn due(
     if oldest.next_base <= log_start {
         return Some(Reason::LogStart);
     }
+    // `keeps_all` is set while the topic's configs cannot be read, as the defaults may be wrong for
+    // it.
     if config.keeps_all || !config.cleanup.deletes() {
         return None;
     }
-    if let Ok(kept) = u64::try_from(config.retention_bytes)
-        && total_bytes >= kept
-        && total_bytes - kept >= oldest.bytes
+    // A negative `retention.bytes` or `retention.ms` means no limit.
+    if let Ok(limit_bytes) = u64::try_from(config.retention_bytes)
+        && let Some(excess_bytes) = total_bytes.checked_sub(limit_bytes)
+        && excess_bytes >= oldest.bytes
     {
         return Some(Reason::Size);
     }
-    if oldest.bytes == 0 {
-        // No reader can miss anything in an empty segment, and it has no time.
-        return (config.retention_ms >= 0).then_some(Reason::Time);
+    if config.retention_ms < 0 {
+        return None;
     }
-    let is_old = |time: i64| now_ms.saturating_sub(time) > config.retention_ms;
-    (config.retention_ms >= 0 && oldest.time().is_some_and(is_old)).then_some(Reason::Time)
+    if oldest.bytes == 0 {
+        // An empty segment has no age, and no reader can miss anything in it.
+        return Some(Reason::Time);
+    }
+    let age_ms = now_ms.saturating_sub(oldest.time()?);
+    (age_ms > config.retention_ms).then_some(Reason::Time)
 }
 
-/// What the rules know of one log at one moment. The diagnosis asks it too, in `backlog.rs`,
-/// `late.rs`, `margin.rs` and `overrun.rs`.
+/// A read-only view of one log at one moment, with all that the rules need. `backlog.rs`,
+/// `late.rs`, `margin.rs` and `overrun.rs` add further methods, mostly for warnings to operators.
 pub(crate) struct Retention<'a, F: Fs> {
     pub(super) config: &'a LogSettings,
     pub(super) segments: &'a Segments<F>,
+    /// Statistics of records that were already old when they arrived, for `late.rs`.
     pub(super) late: &'a LateRecords,
-    /// For the ages of timestamps, and whether space is short.
+    /// Knows the jumps of the wall clock, and whether disk space is short.
     pub(super) context: &'a LogContext<F>,
+    /// The size of the whole log.
     pub(super) bytes: u64,
     pub(super) log_start: i64,
     last_stable_offset: i64,
     high_watermark: i64,
     log_end: i64,
     is_read_only: bool,
-    /// See [`Log::sealable_bytes`].
+    /// The size of the active segment, or 0 if it cannot be sealed now.
     sealable_bytes: u64,
-    /// After a restore, retention by time waits until then in the topics that it would empty.
+    /// When the hold after a restore ends or has ended; `None` if this log never had one.
     hold_end_ms: Option<i64>,
 }
 
@@ -115,12 +136,13 @@ impl<F: Fs> Log<F> {
 }
 
 impl<F: Fs> Retention<'_, F> {
-    /// The rule that deletes a segment if it is the oldest.
+    /// The rule by which this segment would be deleted now if it were the oldest; `None` if it
+    /// stays.
     pub(super) fn why_due(&self, facts: &SegmentFacts, now_ms: i64) -> Option<Reason> {
         self.why_due_at_size(facts, self.bytes, now_ms)
     }
 
-    /// The same once the log has shrunk to `bytes`. A step of the wall clock makes nothing older.
+    /// As [`Self::why_due`], but supposing that the log has shrunk to `bytes`.
     pub(super) fn why_due_at_size(
         &self,
         facts: &SegmentFacts,
@@ -128,47 +150,61 @@ impl<F: Fs> Retention<'_, F> {
         now_ms: i64,
     ) -> Option<Reason> {
         if self.hold_left_ms(now_ms).is_some() {
-            // No record is old at that time, so only the other rules apply.
+            // Nothing is old at the earliest possible time, so only the other rules can apply.
             return due(facts, bytes, self.log_start, self.config, i64::MIN);
         }
-        let kept_ms = self.config.retention_ms;
-        let now_ms = facts.time().map_or(now_ms, |time| {
-            time.saturating_add(self.context.age_ms(time, now_ms, kept_ms))
-        });
-        due(facts, bytes, self.log_start, self.config, now_ms)
+        // `age_ms` leaves out jumps of the wall clock. Give `due` the time that the clock would
+        // show without them.
+        let steady_now_ms = match facts.time() {
+            Some(time) => {
+                let age_ms = self.context.age_ms(time, now_ms, self.config.retention_ms);
+                time.saturating_add(age_ms)
+            }
+            None => now_ms,
+        };
+        due(facts, bytes, self.log_start, self.config, steady_now_ms)
     }
 
-    /// When `retention.ms` deletes a segment, if it ever does.
+    /// The time at which `retention.ms` deletes a segment; `None` if it never does.
     pub(super) fn expiry(&self, facts: &SegmentFacts) -> Option<i64> {
         let config = self.config;
         let expires = config.cleanup.deletes() && !config.keeps_all && config.retention_ms >= 0;
-        let time = facts.time().filter(|_| expires)?;
-        Some(time.saturating_add(config.retention_ms)).max(self.hold_end_ms)
+        if !expires {
+            return None;
+        }
+        let expiry_ms = facts.time()?.saturating_add(config.retention_ms);
+        Some(match self.hold_end_ms {
+            Some(hold_end_ms) => expiry_ms.max(hold_end_ms),
+            None => expiry_ms,
+        })
     }
 
-    /// How long retention by time still waits after a restore, if it does.
+    /// How long the hold after a restore still lasts; `None` if the log is not on hold.
     pub(crate) fn hold_left_ms(&self, now_ms: i64) -> Option<i64> {
         let begin_ms = self.hold_end_ms? - RETENTION_HOLD_MS;
         let age_ms = self.context.age_ms(begin_ms, now_ms, RETENTION_HOLD_MS);
-        Some(RETENTION_HOLD_MS.saturating_sub(age_ms)).filter(|left| *left > 0)
+        let left_ms = RETENTION_HOLD_MS.saturating_sub(age_ms);
+        (left_ms > 0).then_some(left_ms)
     }
 
-    /// Whether the active segment is to be sealed: it is due itself, or has had no append for
-    /// `segment.ms` by the broker's clock.
+    /// Whether the log should roll now, because only sealed segments can be deleted. That is so if
+    /// the active segment is due itself, or has had no append for `segment.ms` by the broker's
+    /// clock.
     pub(super) fn must_seal(&self, now_ms: i64) -> bool {
         let idle_ms = now_ms.saturating_sub(self.segments.active.last_append_ms);
         let is_idle = idle_ms >= self.config.segment_ms_in_force();
         self.sealable_bytes > 0 && (is_idle || self.is_active_due(now_ms))
     }
 
+    /// Whether the active segment is the only one, has no open transaction, and is due.
     pub(super) fn is_active_due(&self, now_ms: i64) -> bool {
         self.segments.sealed().is_empty()
             && self.last_stable_offset == self.log_end
             && self.why_due(&self.active_facts(), now_ms).is_some()
     }
 
-    /// The bytes that cannot be deleted now: the segments from the first open transaction on, or all
-    /// of a read-only log.
+    /// The bytes that cannot be deleted now: the segments from the first open transaction on, or
+    /// all of a read-only log. This is unrelated to the hold after a restore.
     pub(crate) fn held_bytes(&self) -> u64 {
         if self.is_read_only {
             self.bytes
@@ -180,7 +216,8 @@ impl<F: Fs> Retention<'_, F> {
         }
     }
 
-    /// The size of the segments that a trim to `offset` would delete now.
+    /// The size of the segments that could be deleted now if the log start offset were raised to
+    /// `offset`, as by `DeleteRecords`. Segments from the first open transaction on do not count.
     pub(crate) fn bytes_freed_by_trim(&self, offset: i64) -> u64 {
         let end = offset.min(self.last_stable_offset);
         if self.is_read_only {
@@ -192,8 +229,9 @@ impl<F: Fs> Retention<'_, F> {
         }
     }
 
-    /// The latest wall time that the log knows of. After a restart, the active segment's time may
-    /// come from old timestamps.
+    /// The best guess at the current time, for callers that are not given one: the later of the
+    /// last reading of the wall clock and the last append. The last append alone would not do,
+    /// because after a restart its time may come from old record timestamps.
     pub(super) fn last_known_ms(&self) -> i64 {
         let wall_ms = self.context.wall_ms().unwrap_or(i64::MIN);
         self.segments.active.last_append_ms.max(wall_ms)
@@ -204,7 +242,8 @@ impl<F: Fs> Retention<'_, F> {
         self.segments.active.first_timestamp
     }
 
-    /// A sealed segment whose time index has not been read yet counts from its last append.
+    /// The facts about the segment at `base` that are in memory. If its time index has not been
+    /// read yet, the largest timestamp is missing, and its age counts from its last append.
     pub(super) fn known_facts(&self, base: i64) -> SegmentFacts {
         let Some(sealed) = self.segments.sealed().get(&base) else {
             return self.active_facts();
