@@ -320,16 +320,16 @@ impl<F: Fs> Broker<F> {
         refusal.kind == RefusalKind::Missing && refusal.subject.topic.as_ref().is_some_and(exists)
     }
 
-    /// When [`Self::log_missing`] has something to do.
+    /// When [`Self::log_delayed_refusals`] has something to do.
     #[inline]
-    pub(crate) fn refusals_deadline(&self) -> Option<Duration> {
+    pub(crate) fn refusal_log_deadline(&self) -> Option<Duration> {
         let missing = self.refusals.delayed.front().map(|(due, _)| *due);
         earliest(&[missing, self.refusals.allowance.borrow().deadline()])
     }
 
     /// Logs what is still missing, if its grace period ends by `until`, and what was left out.
     #[cold]
-    pub(crate) fn log_missing(&mut self, until: Duration) {
+    pub(crate) fn log_delayed_refusals(&mut self, until: Duration) {
         while let Some((due, subject)) =
             self.refusals.delayed.pop_front_if(|(due, _)| *due <= until)
         {

@@ -131,7 +131,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         match self.stage {
             // A session that takes bytes finds a close by reading, after the remaining requests.
             // Any other session does not read now, so the event is the only sign.
-            Stage::Open if !self.session.wants_input() => self.detect_closed_peer(),
+            Stage::Open if !self.session.needs_more_bytes() => self.detect_closed_peer(),
             // Once a read has returned the peer's EOF, no later read reports a reset.
             Stage::Lingering if event.error => self.stage = Stage::Dead,
             Stage::Open | Stage::Lingering | Stage::Dead => {}
@@ -156,7 +156,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     pub(super) fn is_ready_for_input(&self) -> bool {
         match self.stage {
             Stage::Open => {
-                self.session.can_go_on() || self.socket.is_readable && self.can_take_bytes()
+                self.session.has_runnable_request()
+                    || self.socket.is_readable && self.can_take_bytes()
             }
             Stage::Lingering => self.socket.is_readable,
             Stage::Dead => false,
@@ -166,7 +167,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// Whether the session needs more bytes from the socket, and is not queued for the memory to
     /// hold them.
     fn can_take_bytes(&self) -> bool {
-        self.session.wants_input() && !self.account.is_reserving
+        self.session.needs_more_bytes() && !self.account.is_reserving
     }
 
     /// Whether [`Self::write_output`] has something to do, or the connection is ready to shut down.
@@ -205,7 +206,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         // The limit of a read depends on the memory that the connection holds. That was counted
         // before this call, so it needs a recount only once the session has run.
         let mut has_run = false;
-        if self.session.can_go_on() {
+        if self.session.has_runnable_request() {
             self.session.go_on(turn);
             has_run = true;
         }
@@ -246,7 +247,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         }
         // A session that has begun a long poll or a stream may not read again for a long time. If
         // the peer's close came with the request, no further event will report it.
-        if self.session.is_waiting() {
+        if self.session.awaits_wakeup() {
             self.detect_closed_peer();
         }
     }

@@ -165,7 +165,7 @@ pub(super) struct Flow {
 impl<F: Fs> Session<F> {
     /// Whether it needs bytes from the socket: it may start a request, but has no whole one.
     #[inline]
-    pub(crate) fn wants_input(&self) -> bool {
+    pub(crate) fn needs_more_bytes(&self) -> bool {
         !self.flow.has_request && self.decodes()
     }
 
@@ -173,7 +173,7 @@ impl<F: Fs> Session<F> {
     /// [`Self::go_on`].
     #[expect(clippy::inline_always, reason = "every request calls it several times")]
     #[inline(always)]
-    pub(crate) fn can_go_on(&self) -> bool {
+    pub(crate) fn has_runnable_request(&self) -> bool {
         match self.awaits {
             None => self.flow.has_request && self.may_work(),
             Some(Event::NextTurn) => self.may_work(),
@@ -269,7 +269,7 @@ impl<F: Fs> Session<F> {
         turn: &mut Turn<'_, F>,
     ) -> usize {
         self.flow.has_request = true;
-        if !self.can_go_on() {
+        if !self.has_runnable_request() {
             return 0;
         }
         if let Some(event) = self.awaits.take()

@@ -12,10 +12,10 @@
 //!
 //! | If this holds | the loop |
 //! |---|---|
-//! | [`Session::wants_input`] | reads the socket, and calls [`Session::receive`] |
-//! | [`Session::can_go_on`] | calls [`Session::go_on`], which needs no new bytes |
+//! | [`Session::needs_more_bytes`] | reads the socket, and calls [`Session::receive`] |
+//! | [`Session::has_runnable_request`] | calls [`Session::go_on`], which needs no new bytes |
 //! | [`Session::awaits_flush`] | calls [`Session::flushed`] after the broker's flush |
-//! | [`Session::is_waiting()`] | calls [`Session::wake`] when the broker names the connection |
+//! | [`Session::awaits_wakeup()`] | calls [`Session::wake`] when the broker names the connection |
 //! | [`Session::has_withheld_response`] | queues the connection for memory (`net/memory.rs`) |
 //! | [`Session::backlog`] is not 0 | sends the outbox, unless [`Session::is_output_delayed`] |
 //!
@@ -241,14 +241,14 @@ impl<F: Fs> Session<F> {
 
     /// Whether it waits for the broker to wake it ([`Self::wake`]): it has a stream, or a request
     /// such as a long poll. Waits for a flush, for memory or for bytes do not count.
-    pub(crate) fn is_waiting(&self) -> bool {
+    pub(crate) fn awaits_wakeup(&self) -> bool {
         !self.is_finished && (self.is_streaming() || self.awaits == Some(Event::Wakeup))
     }
 
     /// Whether it waits for a wakeup, and has no output queued or under construction. No send would
     /// then reveal that the peer has gone.
     pub(crate) fn waits_without_output(&self) -> bool {
-        self.is_waiting() && self.outbox.is_empty() && self.unfinished_bytes == 0
+        self.awaits_wakeup() && self.outbox.is_empty() && self.unfinished_bytes == 0
     }
 
     /// Whether it is finished and awaits no flush, so that the connection ends with the output that
@@ -301,7 +301,7 @@ impl<F: Fs> Session<F> {
             Speaks::Unknown(_) => self.input.pending().trim_ascii_end().contains(&b' '),
             Speaks::Lines(_) => false,
         };
-        !self.input.is_empty() && is_partial() && self.wants_input()
+        !self.input.is_empty() && is_partial() && self.needs_more_bytes()
     }
 
     /// Limits the output that it may queue; `None` lifts the limit.

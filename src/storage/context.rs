@@ -93,7 +93,7 @@ pub struct LogContext<F: Fs> {
     next_log_id: Cell<u64>,
     /// Directories of new logs that are to be synced together.
     new_dirs: RefCell<Option<Vec<PathBuf>>>,
-    syncs_at_once: Cell<bool>,
+    defers_syncs: Cell<bool>,
     /// The `.torn` files that hold intact records. The operator may have removed them since.
     intact_torn: RefCell<Vec<PathBuf>>,
     /// The result of replaying the journal.
@@ -136,7 +136,7 @@ impl<F: Fs> LogContext<F> {
             read_from: Cell::new(u64::MAX),
             next_log_id: Cell::new(0),
             new_dirs: RefCell::default(),
-            syncs_at_once: Cell::new(false),
+            defers_syncs: Cell::new(false),
             intact_torn: RefCell::default(),
             replayed: RefCell::default(),
             has_replayed: Cell::new(false),
@@ -146,7 +146,7 @@ impl<F: Fs> LogContext<F> {
     /// Tells whether the caller has synced the whole file system, and will do so again before anything is appended. Logs that are opened meanwhile sync nothing
     /// by themselves, and keep their torn ends until [`sync_opened`](super::sync_opened). Returns what was told before.
     pub fn sync_at_once(&self, is_so: bool) -> bool {
-        self.syncs_at_once.replace(is_so)
+        self.defers_syncs.replace(is_so)
     }
 
     /// Runs [`journal::recover`] once, before the first log is opened.
@@ -206,8 +206,8 @@ impl<F: Fs> LogContext<F> {
         ))
     }
 
-    pub(super) fn syncs_at_once(&self) -> bool {
-        self.syncs_at_once.get()
+    pub(super) fn defers_syncs(&self) -> bool {
+        self.defers_syncs.get()
     }
 
     /// The directories of logs that are made from here on are synced by [`LogContext::sync_new_dirs`], and not one by one.

@@ -55,7 +55,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             if let Some((slot, connection)) = self.table.find(id) {
                 connection.account.grant_response();
                 connection.session.set_response_room(None);
-                if connection.session.is_waiting() {
+                if connection.session.awaits_wakeup() {
                     self.wakeups.retry(id);
                 }
                 self.table.reschedule(slot);

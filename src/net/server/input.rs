@@ -113,7 +113,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // While memory is short, a large response needs a grant, for which connections queue
         // (`memory.rs`). A grant ends here, unless the response is still to come from a wakeup.
         connection.queue_for_response_memory(memory);
-        if !connection.session.is_waiting() {
+        if !connection.session.awaits_wakeup() {
             connection.account.end_response_grant();
         }
 

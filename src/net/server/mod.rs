@@ -248,7 +248,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         for connection in connections().filter(|connection| connection.stage == Stage::Open) {
             let id = connection.session.id();
             assert!(
-                !connection.session.is_waiting() || self.broker.has_waiter(id),
+                !connection.session.awaits_wakeup() || self.broker.has_waiter(id),
                 "connection={} awaits a wakeup, but has no waiter",
                 id.0
             );

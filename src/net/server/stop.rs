@@ -64,7 +64,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Closes the broker in order.
     pub(crate) fn shut_down(mut self) -> Result<(), String> {
         // No later turn would log the delayed warnings about refused requests, so all are due now.
-        self.broker.log_missing(Duration::MAX);
+        self.broker.log_delayed_refusals(Duration::MAX);
         self.broker.close(&*self.clock)
     }
 }

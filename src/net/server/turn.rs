@@ -119,8 +119,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         // The broker delays some warnings about refused requests. For example, a topic that a
         // client did not find may be created a moment later.
-        if self.broker.refusals_deadline().is_some() {
-            self.broker.log_missing(self.now.mono);
+        if self.broker.refusal_log_deadline().is_some() {
+            self.broker.log_delayed_refusals(self.now.mono);
         }
         // The broker's own turn ends here, earlier than the loop's: see `work_ahead`.
         self.broker.end_turn();

@@ -134,10 +134,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         };
         // The session may have responded since it was queued. It then needs no wakeup or memory.
-        if connection.session.is_waiting() {
+        if connection.session.awaits_wakeup() {
             connection.limit_responses(memory);
             let session = &mut connection.session;
-            while session.is_waiting() && connection.stage == Stage::Open {
+            while session.awaits_wakeup() && connection.stage == Stage::Open {
                 let must_pause = session.must_pause_stream(&mut self.broker.gate(self.now));
                 let is_held_back = must_pause || session.is_blocked_on_memory();
                 // A notice tells a consumer that its partitions have changed or its CONSUME has

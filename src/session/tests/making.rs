@@ -43,7 +43,7 @@ impl Bench {
                 self.turn(|session, _, turn| _ = session.wake(turn));
             }
             self.flush();
-            if !self.session.is_waiting() {
+            if !self.session.awaits_wakeup() {
                 return turns;
             }
         }
@@ -105,7 +105,7 @@ fn topics_are_made_over_several_turns_and_answered_together() {
         &create(&[("few", 2), ("many", MANY), ("last", 3)]),
     );
     bench.turn(|session, _, turn| _ = session.wake(turn));
-    assert!(bench.session.is_waiting());
+    assert!(bench.session.awaits_wakeup());
     assert_eq!(bench.broker.partition_count(b"few"), Some(2));
     assert_eq!(bench.broker.partition_count(b"many"), None);
 

@@ -107,10 +107,10 @@ fn refusals_and_batches_keep_their_place_between_appends() {
     bench.receive(&format!(
         "PUT t a\nPUT t/9 b\n{batch}PUT t c\nNONSENSE\nPUT t d\n"
     ));
-    assert!(!bench.session.can_go_on() && !bench.session.wants_input());
+    assert!(!bench.session.has_runnable_request() && !bench.session.needs_more_bytes());
     bench.flush();
     assert!(
-        bench.session.can_go_on(),
+        bench.session.has_runnable_request(),
         "what is behind the codec's own reply is pending"
     );
     bench.go_on();
@@ -128,7 +128,10 @@ fn refusals_and_batches_keep_their_place_between_appends() {
 fn a_request_behind_an_append_waits_for_the_flush_and_then_sees_it() {
     let mut bench = Bench::new(1000);
     bench.receive("PUT t x\nOFFSETS t\nPUT t y\n");
-    assert!(!bench.session.can_go_on(), "it waits for the flush");
+    assert!(
+        !bench.session.has_runnable_request(),
+        "it waits for the flush"
+    );
     bench.flush();
     assert_eq!(bench.sent(), "OK 0 0\n");
     bench.go_on();
@@ -147,14 +150,14 @@ fn at_the_backlog_limit_it_decodes_and_above_it_not_until_half_is_sent() {
         5 * pong,
         "n + 1 stops it, n does not"
     );
-    assert!(!bench.session.can_go_on() && !bench.session.wants_input());
+    assert!(!bench.session.has_runnable_request() && !bench.session.needs_more_bytes());
     for (left, goes_on) in [(3, false), (2, true)] {
         let owed = bench.session.outbox().take_all().unwrap();
         let left = &owed[..usize::try_from(left * pong).unwrap()];
         bench.session.outbox().tail_mut().extend_from_slice(left);
         bench.session.note_sent();
         assert_eq!(
-            bench.session.can_go_on(),
+            bench.session.has_runnable_request(),
             goes_on,
             "{} bytes left",
             left.len()
@@ -162,7 +165,7 @@ fn at_the_backlog_limit_it_decodes_and_above_it_not_until_half_is_sent() {
     }
     bench.go_on();
     assert_eq!(bench.session.backlog(), 3 * pong);
-    assert!(bench.session.wants_input());
+    assert!(bench.session.needs_more_bytes());
 }
 
 #[test]
@@ -170,14 +173,14 @@ fn a_parked_session_decodes_nothing_until_it_is_answered() {
     let mut bench = Bench::new(1000);
     bench.receive("CREATE t\nREAD t 0 wait=5 as=value\nPING\n");
     bench.flush();
-    assert!(bench.session.is_waiting() && !bench.session.can_go_on());
+    assert!(bench.session.awaits_wakeup() && !bench.session.has_runnable_request());
     assert_eq!(bench.sent(), "OK\n");
     let mono = Duration::from_millis(5);
     bench.clock.set(Now { wall_ms: 5, mono });
     let now = bench.clock.now();
     assert_eq!(bench.broker.next_ready(now), Some(ConnectionId(1)));
     bench.turn(|session, _, turn| _ = session.wake(turn));
-    assert!(bench.session.can_go_on());
+    assert!(bench.session.has_runnable_request());
     bench.go_on();
     assert_eq!(bench.sent(), "OK 0 0 0 0\nOK PONG\n");
 }

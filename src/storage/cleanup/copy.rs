@@ -22,7 +22,7 @@ use crate::storage::Error;
 use crate::storage::data_dir::{remove_if_there, replace, replace_whole};
 use crate::storage::log::Log;
 use crate::storage::names::{APPEND_TIMES, CLEANED, SEGMENT_SUFFIXES, segment_file};
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::output::{Output, make_durable};
 use crate::storage::segment::sealed::SealedFiles;
 
@@ -468,7 +468,7 @@ impl<F: Fs> Merge<F> {
     fn replace(&mut self, log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
         let (base, bytes) = (self.output.base, self.output.bytes());
         let path = segment_file(&log.dir, base, "log.cleaned");
-        let name = SealedName {
+        let name = SegmentSpec {
             size: bytes,
             upper: log.segments.sealed_end(self.last()),
             ..log.sealed_name(base)

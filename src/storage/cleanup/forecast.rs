@@ -14,7 +14,7 @@ use super::retention::{Reason, SegmentFacts, due};
 use crate::storage::data_dir::append_times::{AppendTimes, last_append_by_file};
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::names::segment_file;
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::sparse_index::SparseIndex;
@@ -95,7 +95,7 @@ fn read_segments<F: Fs>(
     let times = AppendTimes::read(fs, dir, &logs);
     let mut sealed = VecDeque::new();
     for ((&base, &bytes), &next_base) in logs.iter().zip(logs.keys().skip(1)) {
-        let name = SealedName {
+        let name = SegmentSpec {
             dir,
             base,
             upper: next_base,

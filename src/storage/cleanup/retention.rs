@@ -167,7 +167,7 @@ impl<F: Fs> Log<F> {
 
     /// The size of the active segment, or 0 if it cannot be sealed now.
     pub(crate) fn sealable_bytes(&self) -> u64 {
-        if self.is_read_only() || self.pending_cut.is_some() {
+        if self.is_read_only() || self.pending_truncation.is_some() {
             0
         } else {
             self.segments.active.size()

@@ -126,7 +126,7 @@ impl<F: Fs> Log<F> {
         let is_plain = payload <= u64::from(self.config.max_message_bytes)
             && !self.config.cleanup.compacts()
             && self.health.takes_appends()
-            && self.pending_cut.is_none();
+            && self.pending_truncation.is_none();
         let first = self.marks.next();
         if is_plain
             && let Some(head_bytes) = self.config.record_version.packed_head_bytes()

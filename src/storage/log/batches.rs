@@ -72,8 +72,8 @@ impl<F: Fs> Log<F> {
         if !self.health.takes_appends() {
             return Err(self.refusal());
         }
-        if self.pending_cut.is_some() {
-            self.cut_pending(now_ms)?;
+        if self.pending_truncation.is_some() {
+            self.truncate_torn_write(now_ms)?;
         }
         Ok(())
     }

@@ -103,7 +103,7 @@ pub struct Log<F: Fs> {
     pub(super) producers: Producers,
     pub(super) snapshots: Snapshots,
     /// A torn end that is still in the active segment: the disk had no room for its copy.
-    pub(super) pending_cut: Option<PendingCut>,
+    pub(super) pending_truncation: Option<PendingCut>,
     pub(super) late: LateRecords,
     /// When and why the log start last moved. In memory only.
     pub(super) last_deletion: Option<(i64, renames::Reason)>,

@@ -188,7 +188,7 @@ impl<F: Fs> Log<F> {
             self.raise_recovery_point();
             // The checkpoint file has the recovery points of all logs. While startup defers its
             // syncs, those of other logs may be ahead of the disk.
-            let defers_syncs = self.context.syncs_at_once();
+            let defers_syncs = self.context.defers_syncs();
             // Automatic segments leave the file to the broker's next periodic checkpoint.
             if !defers_syncs && !self.config.has_automatic_segments {
                 let sealed_bytes = self.segments.last_sealed_bytes();

@@ -1,15 +1,15 @@
 //! Removes the *torn write* that recovery found at the end of the active segment: the incomplete
 //! batches that a crash in the middle of a write leaves behind.
 //!
-//! Recovery only records where the torn write begins, in `Log::pending_cut`. The log accepts no
+//! Recovery only records where the torn write begins, in `Log::pending_truncation`. The log accepts no
 //! append until these steps are done, each durable before the next begins:
 //!
 //! 1. [`copy_torn_write`] *quarantines* the bytes: it copies them to a `.torn` file, where an
 //!    operator can inspect them.
 //! 2. [`truncate`] removes them from the segment.
-//! 3. [`resume_appends`] clears `pending_cut`.
+//! 3. [`resume_appends`] clears `pending_truncation`.
 //!
-//! [`Log::cut_pending`] takes the steps for one log, and [`sync_opened`] for all logs at startup.
+//! [`Log::truncate_torn_write`] takes the steps for one log, and [`sync_opened`] for all logs at startup.
 
 #![forbid(unsafe_code)]
 
@@ -44,8 +44,8 @@ impl<F: Fs> Log<F> {
     ///
     /// # Errors
     /// `Io`.
-    pub(in crate::storage) fn cut_pending(&mut self, now_ms: i64) -> Result<(), Error> {
-        if self.pending_cut.is_none() {
+    pub(in crate::storage) fn truncate_torn_write(&mut self, now_ms: i64) -> Result<(), Error> {
+        if self.pending_truncation.is_none() {
             return Ok(());
         }
         copy_torn_write(self, now_ms, Syncs::Itself)?;
@@ -77,7 +77,7 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
 
     let mut is_copied = vec![false; logs.len()];
     for (log, is_copied) in logs.iter_mut().zip(&mut is_copied) {
-        if log.pending_cut.is_some() {
+        if log.pending_truncation.is_some() {
             *is_copied = succeeds(copy_torn_write(log, now_ms, Syncs::ByCaller));
         }
     }
@@ -107,7 +107,7 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
 /// Step 1: copies the torn write to a `.torn` file.
 fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result<(), Error> {
     let label = log.label();
-    let Some(cut) = &mut log.pending_cut else {
+    let Some(cut) = &mut log.pending_truncation else {
         return Ok(());
     };
     let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
@@ -128,7 +128,7 @@ fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result
 /// Step 2: truncates the segment where the torn write begins. The copy must be durable. A failure
 /// makes the log read-only.
 fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
-    let Some(cut) = log.pending_cut else {
+    let Some(cut) = log.pending_truncation else {
         return Ok(());
     };
     let file = &log.segments.active.log;
@@ -144,7 +144,7 @@ fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
 
 /// Step 3: lets the log accept appends again. The truncation must be durable.
 fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
-    log.pending_cut = None;
+    log.pending_truncation = None;
     if log.segments.active.must_roll {
         // Nothing may be appended to this segment, for example because it has other damage.
         log.roll(now_ms)?;

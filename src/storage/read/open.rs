@@ -18,7 +18,7 @@ use crate::storage::segment::reader::Decoder;
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::walk::Bounds;
 use crate::storage::segment::window::{MemoryRange, Window};
-use crate::storage::segment::{SealedName, Segment};
+use crate::storage::segment::{Segment, SegmentSpec};
 
 /// The shared read buffer is freed after a read that has grown it beyond this size. The size fits
 /// the largest batches that are allowed by default, so that a consumer of such batches does not
@@ -107,8 +107,8 @@ impl<F: Fs> Log<F> {
     }
 
     /// What is needed to open a segment's files by name, and to check or rebuild its indexes.
-    pub(in crate::storage) fn sealed_name(&self, base: i64) -> SealedName<'_> {
-        SealedName {
+    pub(in crate::storage) fn sealed_name(&self, base: i64) -> SegmentSpec<'_> {
+        SegmentSpec {
             dir: &self.dir,
             base,
             upper: self.segments.next_base(base).unwrap_or(self.marks.next()),

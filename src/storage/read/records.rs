@@ -208,7 +208,7 @@ fn read_from<F: Fs>(
         if give.is_full() {
             return Ok(Ended::Here);
         }
-        let next = bounds.good_entry_by(window, index, position, head.last_offset + 1)?;
+        let next = bounds.good_entry_with_index(window, index, position, head.last_offset + 1)?;
         (head, content) = match next {
             Ok((next, Content::Record(_))) if u64::from(next.length) > give.bytes_left => {
                 return Ok(Ended::Here);

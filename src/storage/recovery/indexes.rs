@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use super::NO_NEXT_SEGMENT;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::names::segment_file;
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::index_builder::IndexBuilder;
 use crate::storage::segment::index_rows::cut_index;
 use crate::storage::segment::offset_index::{OffsetIndex, OffsetRow, OffsetRows};
@@ -35,13 +35,13 @@ const HEADERS_CHUNK_BYTES: u64 = 8 * 1024;
 
 /// The index files as the crash left them. Either may be missing.
 pub(super) struct StoredIndexes<'a, F: Fs> {
-    name: SealedName<'a>,
+    name: SegmentSpec<'a>,
     offsets: Option<OffsetIndex<F>>,
     times: Option<TimeIndex<F>>,
 }
 
 impl<'a, F: Fs> StoredIndexes<'a, F> {
-    pub(super) fn open(fs: &F, name: SealedName<'a>) -> io::Result<Self> {
+    pub(super) fn open(fs: &F, name: SegmentSpec<'a>) -> io::Result<Self> {
         Ok(Self {
             name,
             offsets: open_if_exists(fs, &segment_file(name.dir, name.base, "index"))?,

@@ -288,7 +288,7 @@ impl<'o, F: Fs> Opening<'o, F> {
             cleaned,
             producers: Producers::default(),
             snapshots: Snapshots::default(),
-            pending_cut: last.truncation,
+            pending_truncation: last.truncation,
             health,
         };
         // If the log end skips lost offsets, the next append starts a new segment: appends never
@@ -304,10 +304,10 @@ impl<'o, F: Fs> Opening<'o, F> {
     fn prepare_for_appends(&self, log: &mut Log<F>) -> Result<(), Error> {
         let is_empty_below_end =
             log.marks.next() > log.segments.active.base && log.segments.active.size() == 0;
-        let prepared = match log.pending_cut {
+        let prepared = match log.pending_truncation {
             // `sync_opened` truncates the torn writes of all logs together, later in startup.
             Some(_) if self.defers_syncs => Ok(()),
-            Some(_) => log.cut_pending(self.now_ms),
+            Some(_) => log.truncate_torn_write(self.now_ms),
             None if is_empty_below_end && log.segments.active.must_roll => log.roll(self.now_ms),
             None => Ok(()),
         };

@@ -50,7 +50,7 @@ impl<F: Fs> Log<F> {
         let dir = data_dir.join(format!("{topic}-{partition}"));
         drop(context.replay_journal(data_dir)?);
         let opening = |is_read_only| Opening {
-            defers_syncs: context.syncs_at_once()
+            defers_syncs: context.defers_syncs()
                 && context.fs.is_synced_with(&dir, data_dir).unwrap_or(false),
             health: Health::new(is_read_only),
             ..Opening::new(context, (topic, partition), dir.clone(), config, now_ms)

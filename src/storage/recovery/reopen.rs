@@ -109,7 +109,7 @@ impl<F: Fs> Log<F> {
         let log = fs.open(&segment_file(&self.dir, end.base, "log"), OpenMode::Write)?;
         // If recovery has yet to truncate a torn write, nothing was appended since. The bytes after
         // `end` are then that write, and must stay until they are copied to a `.torn` file.
-        if self.pending_cut.is_none() && log.len()? > end.position {
+        if self.pending_truncation.is_none() && log.len()? > end.position {
             log.set_len(end.position)?;
         }
         // Sync even if no segment was removed now: an earlier removal may not be durable yet.

@@ -22,7 +22,7 @@ use super::indexes::{IndexRebuild, PROBE_CHUNK_BYTES, StoredIndexes};
 use crate::format::{DecodeError, Layout, Reason};
 use crate::fs::Fs;
 use crate::storage::names::segment_file;
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::index_rows::{OldRows, SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::log_end::LogEnd;
 use crate::storage::segment::offset_index::OffsetRows;
@@ -37,14 +37,14 @@ const SECTOR_BYTES: u64 = 512;
 pub(super) struct Scan<'s, F: Fs> {
     pub(super) fs: &'s F,
     /// The segment's directory, offsets and size.
-    pub(super) name: SealedName<'s>,
+    pub(super) name: SegmentSpec<'s>,
     /// The log is known to be synced below this offset, so the scan starts shortly before it.
     pub(super) recovery_point: i64,
     /// Whether this is the log's last segment, which may always end with a torn write.
     pub(super) is_last: bool,
     /// Whether an earlier, sealed segment may end with a torn write too, above the recovery point.
     /// It is false if a clean shutdown is known to have synced the whole log.
-    pub(super) may_be_short: bool,
+    pub(super) sealed_may_be_torn: bool,
     /// The offset from which a sector of zeros counts as unwritten. It is the recovery point, or
     /// higher if the journal has made later records durable. `None` if the whole segment was
     /// synced, or if it is unknown how much was: zeros then prove nothing.
@@ -207,7 +207,7 @@ impl<F: Fs> Scan<'_, F> {
         so_far: &ScanResult,
     ) -> io::Result<Cause> {
         let is_above_recovery_point = (self.recovery_point..self.name.upper).contains(&bad.offset);
-        let may_be_torn = self.is_last || (self.may_be_short && is_above_recovery_point);
+        let may_be_torn = self.is_last || (self.sealed_may_be_torn && is_above_recovery_point);
         let reaches_end = bad.next_position >= window.limit();
         if may_be_torn && reaches_end {
             return Ok(Cause::TornWrite);

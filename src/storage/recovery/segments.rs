@@ -26,7 +26,7 @@ use crate::storage::data_dir::listing::Listing;
 use crate::storage::data_dir::restore;
 use crate::storage::data_dir::torn::PendingCut;
 use crate::storage::names::segment_file;
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::active::{Active, Extent};
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::time_index::TimeRow;
@@ -242,7 +242,7 @@ impl<F: Fs> Opening<'_, F> {
             name: self.name(base, upper, size),
             recovery_point: self.recovery_point,
             is_last,
-            may_be_short: self.synced != Synced::Everything,
+            sealed_may_be_torn: self.synced != Synced::Everything,
             unsynced_from: self.unsynced_from(is_last),
             default_layout: self.config.record_version,
         }
@@ -417,8 +417,8 @@ impl<F: Fs> Opening<'_, F> {
         segment_file(&self.dir, base, "log")
     }
 
-    fn name(&self, base: i64, upper: i64, size: u64) -> SealedName<'_> {
-        SealedName {
+    fn name(&self, base: i64, upper: i64, size: u64) -> SegmentSpec<'_> {
+        SegmentSpec {
             dir: &self.dir,
             base,
             upper,

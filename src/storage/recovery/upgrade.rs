@@ -15,7 +15,7 @@ use crate::storage::data_dir::{
     read_text,
 };
 use crate::storage::names::segment_file;
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::index_rows::{cut_index, sealed_indexes};
 use crate::storage::segment::range::LOOKUP_CHUNK_BYTES;
 use crate::storage::segment::window::Window;
@@ -97,8 +97,8 @@ fn partitions(loaded: &Loaded) -> impl Iterator<Item = (&str, u32)> {
     topics.flat_map(|topic| std::iter::repeat(&*topic.name).zip(0..topic.partitions))
 }
 
-fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SealedName<'_> {
-    SealedName {
+fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SegmentSpec<'_> {
+    SegmentSpec {
         dir,
         base: offsets.start,
         upper: offsets.end,
@@ -108,14 +108,14 @@ fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SealedName<'_> {
 }
 
 /// The offset after the last valid record of a sealed segment.
-fn segment_end<F: Fs>(fs: &F, name: SealedName<'_>) -> io::Result<i64> {
+fn segment_end<F: Fs>(fs: &F, name: SegmentSpec<'_>) -> io::Result<i64> {
     let log = fs.open(&segment_file(name.dir, name.base, "log"), OpenMode::Read)?;
     let scan = Scan {
         fs,
         name,
         recovery_point: i64::MAX,
         is_last: false,
-        may_be_short: false,
+        sealed_may_be_torn: false,
         unsynced_from: None,
         default_layout: LogConfig::default().record_version,
     };

@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::format::EntryHead;
 use crate::fs::{File, Fs, OpenMode, is_no_file};
 
-use super::SealedName;
+use super::SegmentSpec;
 use super::index_builder::IndexBuilder;
 use super::offset_index::{OffsetRow, OffsetRows};
 use super::sparse_index::{Row, SparseIndex, encode};
@@ -22,7 +22,7 @@ use crate::storage::names::segment_file;
 pub(in crate::storage) const SCAN_CHUNK_BYTES: usize = 256 * 1024;
 
 /// Writes the index files of a sealed segment anew, from its log. Where the log is damaged, rows of the old index lead on.
-pub(in crate::storage) fn sealed_indexes<F: Fs>(fs: &F, name: &SealedName<'_>) -> io::Result<()> {
+pub(in crate::storage) fn sealed_indexes<F: Fs>(fs: &F, name: &SegmentSpec<'_>) -> io::Result<()> {
     let path = |suffix| segment_file(name.dir, name.base, suffix);
     let old_rows = read_rows::<F>(fs, &path("index"))?;
     let log = fs.open(&path("log"), OpenMode::Read)?;

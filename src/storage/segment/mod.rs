@@ -51,7 +51,7 @@ pub(super) use reader::Segment;
 /// What is needed to open, check or reindex the files of a segment. Recovery also describes the
 /// last segment with it, before that becomes the active one.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::storage) struct SealedName<'a> {
+pub(in crate::storage) struct SegmentSpec<'a> {
     /// The partition's directory.
     pub(in crate::storage) dir: &'a Path,
     /// The segment's base offset, which names its files.

@@ -237,7 +237,7 @@ impl<F: Fs> Segment<'_, F> {
             return Ok(true);
         }
         let (bounds, window) = (self.bounds, &mut self.window);
-        let checked = bounds.good_entry_by(window, self.index, position, expected)?;
+        let checked = bounds.good_entry_with_index(window, self.index, position, expected)?;
         Ok(checked.is_ok())
     }
 

@@ -14,7 +14,7 @@ use crate::format::Layout;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode, ReadAt, is_no_file};
 
-use super::SealedName;
+use super::SegmentSpec;
 use super::index_rows;
 use super::offset_index::{OffsetIndex, OffsetRow};
 use super::open_files::Spare;
@@ -43,7 +43,7 @@ impl<F: Fs> SealedFiles<F> {
     /// Opens the files and checks the indexes: all of their rows, few records, and the checksum of the time index if it is known. An index that does not pass is rebuilt from the log first. Where that fails (on a full disk, say) lookups scan: an index makes answers fast, it is not needed for them.
     pub(in crate::storage) fn open(
         fs: &F,
-        name: &SealedName<'_>,
+        name: &SegmentSpec<'_>,
         checksum: Option<u32>,
     ) -> io::Result<Self> {
         if let Some(files) = Self::open_checked(fs, name)?
@@ -61,7 +61,7 @@ impl<F: Fs> SealedFiles<F> {
         })
     }
 
-    fn without_indexes(fs: &F, name: &SealedName<'_>) -> io::Result<Self> {
+    fn without_indexes(fs: &F, name: &SegmentSpec<'_>) -> io::Result<Self> {
         let path = |suffix| segment_file(name.dir, name.base, suffix);
         let files = Self {
             log: Rc::new(fs.open(&path("log"), OpenMode::Read)?),
@@ -73,7 +73,7 @@ impl<F: Fs> SealedFiles<F> {
     }
 
     /// Rebuilds both indexes from the log, and opens the files.
-    pub(in crate::storage) fn rebuild(fs: &F, name: &SealedName<'_>) -> io::Result<Self> {
+    pub(in crate::storage) fn rebuild(fs: &F, name: &SegmentSpec<'_>) -> io::Result<Self> {
         let path = segment_file(name.dir, name.base, "log");
         log::warn!(
             "indexes of {} are missing or wrong: rebuilding them",
@@ -84,23 +84,23 @@ impl<F: Fs> SealedFiles<F> {
     }
 
     /// Opens the files of a segment that compaction has just written, and that have no other names yet.
-    pub(in crate::storage) fn open_cleaned(fs: &F, name: &SealedName<'_>) -> io::Result<Self> {
+    pub(in crate::storage) fn open_cleaned(fs: &F, name: &SegmentSpec<'_>) -> io::Result<Self> {
         Self::open_files(fs, name, ".cleaned")?.0.with_layout(name)
     }
 
     /// Sets the layout of files that need no check.
-    fn with_layout(mut self, name: &SealedName<'_>) -> io::Result<Self> {
+    fn with_layout(mut self, name: &SegmentSpec<'_>) -> io::Result<Self> {
         self.layout = self.bounds(name)?.map_or(self.layout, |found| found.layout);
         Ok(self)
     }
 
-    fn bounds(&self, name: &SealedName<'_>) -> io::Result<Option<Bounds>> {
+    fn bounds(&self, name: &SegmentSpec<'_>) -> io::Result<Option<Bounds>> {
         let mut window = Window::new(&*self.log, name.size, CHECK_CHUNK_BYTES, Vec::new());
         detect_bounds(&mut window, name.base, name.upper, &self.index)
     }
 
     /// Opens files whose names end with `end`, with a provisional layout. Also returns whether the size of an index is odd.
-    fn open_files(fs: &F, name: &SealedName<'_>, end: &str) -> io::Result<(Self, bool)> {
+    fn open_files(fs: &F, name: &SegmentSpec<'_>, end: &str) -> io::Result<(Self, bool)> {
         let path = |suffix| segment_file(name.dir, name.base, &format!("{suffix}{end}"));
         let log = Rc::new(fs.open(&path("log"), OpenMode::Read)?);
         let (index, is_index_odd) = SparseIndex::open_sealed(fs, &path("index"))?;
@@ -117,7 +117,7 @@ impl<F: Fs> SealedFiles<F> {
     /// The files, or `None` where an index is missing or does not pass.
     pub(in crate::storage) fn open_checked(
         fs: &F,
-        name: &SealedName<'_>,
+        name: &SegmentSpec<'_>,
     ) -> io::Result<Option<Self>> {
         let (mut files, is_odd) = match Self::open_files(fs, name, "") {
             Err(error) if is_no_file(&error) => return Ok(None),
@@ -244,8 +244,8 @@ impl<F: Fs> Handles<F> {
 
     /// Whether a segment can be opened without waiting for the disk. Opening checks both indexes and both ends of the log, so a task first does
     /// the same, which leaves those pages in memory. One task runs at a time.
-    pub(in crate::storage) fn prefetch(&self, fs: &F, log: u64, name: &SealedName<'_>) -> bool {
-        let SealedName {
+    pub(in crate::storage) fn prefetch(&self, fs: &F, log: u64, name: &SegmentSpec<'_>) -> bool {
+        let SegmentSpec {
             dir,
             base,
             upper,
@@ -273,7 +273,7 @@ impl<F: Fs> Handles<F> {
         }
         let dir = dir.to_owned();
         let task = fs.spawn(move |fs| {
-            let name = SealedName {
+            let name = SegmentSpec {
                 dir: &dir,
                 base,
                 upper,

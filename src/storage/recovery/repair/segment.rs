@@ -13,7 +13,7 @@ use super::{INTERVAL_BYTES, NO_NEXT_SEGMENT, SegmentPlan};
 use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{Fs, OpenMode};
 use crate::storage::names::segment_file;
-use crate::storage::segment::SealedName;
+use crate::storage::segment::SegmentSpec;
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::log_end::LogEnd;
 use crate::storage::segment::offset_index::OffsetRows;
@@ -116,8 +116,8 @@ impl SegmentPlan {
     }
 
     /// Describes the segment for opening it or rebuilding its indexes.
-    pub(super) fn name<'n>(&self, dir: &'n Path) -> SealedName<'n> {
-        SealedName {
+    pub(super) fn name<'n>(&self, dir: &'n Path) -> SegmentSpec<'n> {
+        SegmentSpec {
             dir,
             base: self.base,
             upper: self.upper,

@@ -72,11 +72,11 @@ pub(super) fn start(fs: &Disk, fixture: &Fixture, out: &mut String) -> Outcome<L
         _ => FsyncPolicy::Never,
     };
     let context = Rc::new(LogContext::new(fs.clone(), fsync, Rc::clone(checkpoints)));
-    let syncs_at_once = fixture.stop == Stop::SyncedIntoSealed;
-    context.sync_at_once(syncs_at_once);
+    let defers_syncs = fixture.stop == Stop::SyncedIntoSealed;
+    context.sync_at_once(defers_syncs);
     let start = StartFrom { is_clean };
     let (mut log, report) = Log::open(&context, root, "t", 0, fixture.config, start, NOW_MS)?;
-    if syncs_at_once {
+    if defers_syncs {
         sync_opened(fs, root, vec![&mut log], NOW_MS);
     }
     log.epochs = fixture.epochs.clone();

@@ -66,11 +66,11 @@ impl Bounds {
         position: u64,
         at_least: i64,
     ) -> io::Result<Result<(EntryHead, Content<'w>), DecodeError>> {
-        self.good_entry_by(window, &Vec::new(), position, at_least)
+        self.good_entry_with_index(window, &Vec::new(), position, at_least)
     }
 
     /// Like [`Bounds::good_entry`], but rule 2 also uses the segment's offset index as evidence.
-    pub(in crate::storage) fn good_entry_by<'w>(
+    pub(in crate::storage) fn good_entry_with_index<'w>(
         &self,
         window: &'w mut Window<'_>,
         index: &dyn OffsetRows,
@@ -351,7 +351,9 @@ pub fn detect_bounds(
     };
     let at_start = bounds_at(window, 0)?;
     if let Some(bounds) = at_start
-        && bounds.good_entry_by(window, index, 0, base)?.is_ok()
+        && bounds
+            .good_entry_with_index(window, index, 0, base)?
+            .is_ok()
     {
         return Ok(at_start);
     }

@@ -171,7 +171,8 @@ impl Walk {
         window: &mut Window<'_>,
         index: &dyn OffsetRows,
     ) -> io::Result<Result<EntryHead, DecodeError>> {
-        let checked = (self.bounds).good_entry_by(window, index, self.position, self.expected)?;
+        let checked =
+            (self.bounds).good_entry_with_index(window, index, self.position, self.expected)?;
         let head = match checked {
             Ok((head, _)) => head,
             Err(error) => return Ok(Err(error)),
