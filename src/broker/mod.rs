@@ -261,6 +261,10 @@ impl<F: Fs> Broker<F> {
         self.store.stats.connections = connections;
     }
 
+    pub(crate) fn reserve_schemas(&mut self, is_reserved: bool) {
+        self.store.reserves_schemas = is_reserved;
+    }
+
     /// Counts errors that were answered without asking the broker (an unknown verb, a line too long), for STATS.
     pub fn add_errors(&mut self, errors: u64) {
         self.store.stats.errors += errors;

@@ -404,7 +404,7 @@ impl<F: Fs> Session<F> {
         let Some(error) = allowed.err().filter(|_| !self.is_finished) else {
             return 0;
         };
-        caller.stop();
+        caller.own_connection().stop();
         (self.awaits, self.unfinished_bytes) = (None, 0);
         let (pending, carried) = match requests.pending.pop_back() {
             Some(last) => (Some(last.pending), last.carried),

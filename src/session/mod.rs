@@ -417,9 +417,9 @@ impl<F: Fs> Session<F> {
         if self.is_finished {
             // Others get its partitions, jobs and place in a queue at once, not after it has read its backlog.
             let mut caller = gate.caller(&mut self.identity);
-            caller.stop();
+            caller.own_connection().stop();
             if matches!(self.speaks, Speaks::Lines(_)) {
-                caller.release_on_close();
+                caller.own_connection().release_on_close();
             }
             self.input = Input::default();
         }

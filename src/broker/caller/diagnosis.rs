@@ -1,6 +1,5 @@
 //! Collects evidence about groups, and explains groups and topics.
 
-use std::hash::Hash;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use crate::api::{FetchPart, Join, OffsetSpec, RequestError, ResourceType, Target
 use crate::auth::Operation::{Describe, DescribeConfigs, Read, Write};
 use crate::auth::Resource::{self, Group, Topic};
 use crate::broker::diagnosis::topic::{Access, Inspection, Pause, TopicReport};
-use crate::broker::diagnosis::{Client, Viewer, client_key};
+use crate::broker::diagnosis::{Client, Viewer};
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::groups::classic::consumer_protocol::{CONSUMER, subscribed};
 use crate::broker::read::reader::PREFETCH_POLL;
@@ -20,21 +19,6 @@ use crate::storage::cleanup::lifetime::OldestSegment;
 use crate::work::Budget;
 
 impl<F: Fs> Caller<'_, F> {
-    /// See [`Client::key`].
-    pub(crate) fn client_key(&self) -> u64 {
-        let identity = self.identity();
-        client_key(
-            identity.address,
-            identity.principal.name(),
-            identity.client_id,
-        )
-    }
-
-    /// Equal for clients with the same permissions.
-    pub(super) fn permission_key(&self) -> impl Hash {
-        (self.identity().address, self.identity().principal.name())
-    }
-
     /// Notes a request of a group's consumer for these topics, whether or not it will be allowed.
     pub(crate) fn observe<'t>(
         &mut self,
@@ -59,14 +43,14 @@ impl<F: Fs> Caller<'_, F> {
             .or_else(|| topics.into_iter().find_map(|topic| denied(Read, topic)))
             .or_else(|| denied(Write, dead_letters?.as_bytes()));
         let (client, now) = (self.client(), self.now().mono);
-        self.own_state()
+        self.observer()
             .note_request(group, client, activity, refused, now);
     }
 
     fn client(&self) -> Client {
         let identity = self.identity();
         Client {
-            key: self.client_key(),
+            key: identity.client_key(),
             connection: self.connection(),
             principal: identity.principal.clone(),
             address: identity.address,
@@ -85,7 +69,7 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(super) fn observe_max_poll(&mut self, group: &str, interval: Duration) {
         if self.may(Read, Group(group.as_bytes())) {
-            self.own_state().observations.note_max_poll(group, interval);
+            self.observer().observations.note_max_poll(group, interval);
         }
     }
 
@@ -93,7 +77,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn observe_member(&mut self, group: &str, member: &str, reason: Option<&str>) {
         let connection = self.connection();
         if self.may(Read, Group(group.as_bytes())) {
-            self.own_state()
+            self.observer()
                 .observations
                 .note_member(group, member, connection, reason);
         }
@@ -101,16 +85,17 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Notes one offset of a commit that the group has accepted.
     pub(crate) fn observe_commit(&mut self, group: &str, topic: &str, partition: u32, offset: i64) {
-        if self.may(Read, Topic(topic.as_bytes())) {
-            self.own_state()
-                .note_committed_offset(group.as_bytes(), topic, partition, offset);
+        if let Some(broker) = self.if_allowed(Read, Topic(topic.as_bytes())) {
+            broker.note_committed_offset(group.as_bytes(), topic, partition, offset);
         }
     }
 
     /// Notes a request that precedes a consumer's first fetch of its partitions.
     pub(crate) fn observe_start(&mut self, group: &str) {
-        let (client, now) = (self.client_key(), self.now().mono);
-        self.own_state().expect_fetch(group.as_bytes(), client, now);
+        let (client, now) = (self.identity().client_key(), self.now().mono);
+        self.observer()
+            .observations
+            .expect_fetch(group.as_bytes(), client, now);
     }
 
     /// Notes a fetch that adds partitions to its session.
@@ -123,9 +108,11 @@ impl<F: Fs> Caller<'_, F> {
     ) {
         let (connection, now) = (self.connection(), self.now().mono);
         let parts = changes.iter().filter_map(|(_, part)| part.as_ref());
-        self.note_first_fetch(parts.clone(), client_id);
+        if let Some(mut rollback) = self.after_rollback() {
+            rollback.note_first_fetch(parts.clone(), client_id);
+        }
         let group = self
-            .own_state()
+            .observer()
             .note_new_partitions(connection, options, parts.clone(), now);
         let settings = ClientSettings {
             isolation: Some(options.isolation),
@@ -144,7 +131,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn observe_coordinator(&mut self, group: &[u8]) {
         let (client, now) = (self.client(), self.now().mono);
         if self.may(Read, Group(group)) {
-            self.own_state()
+            self.observer()
                 .observations
                 .lookups
                 .note_coordinator(group, client, now);
@@ -153,8 +140,8 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Notes a request of an admin client, or of a consumer that has partitions: neither waits to join the group.
     pub(crate) fn observe_use(&mut self, groups: &[&str]) {
-        let client = self.client_key();
-        let lookups = &mut self.own_state().observations.lookups;
+        let client = self.identity().client_key();
+        let lookups = &mut self.observer().observations.lookups;
         for group in groups {
             lookups.note_use(group.as_bytes(), client);
         }
@@ -179,14 +166,14 @@ impl<F: Fs> Caller<'_, F> {
         }
         if let Some(place) = &diagnosis.place
             && diagnosis.names_record
-            && self.may(Read, Topic(place.0.as_bytes()))
+            && let Some(broker) = self.if_allowed(Read, Topic(place.0.as_bytes()))
         {
-            self.own_state().add_batch(&mut diagnosis);
+            broker.add_batch(&mut diagnosis);
         }
         if let Some((topic, _)) = &diagnosis.busiest
-            && self.may(Read, Topic(topic.as_bytes()))
+            && let Some(broker) = self.if_allowed(Read, Topic(topic.as_bytes()))
         {
-            self.own_state().add_hot_key(&mut diagnosis);
+            broker.add_hot_key(&mut diagnosis);
         }
         Ok(diagnosis)
     }
@@ -206,7 +193,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.authorize(Describe, topic)?;
         if let Some(pause) = broker.scan_topic(inspection, access, budget, now)? {
             if pause == Pause::Disk {
-                self.wake_after(PREFETCH_POLL);
+                self.own_connection().wake_after(PREFETCH_POLL);
             }
             return Ok(ControlFlow::Continue(pause));
         }

@@ -54,17 +54,17 @@ impl<F: Fs> Caller<'_, F> {
     /// Pauses the connection for a rule. Returns false if that was removed meanwhile.
     pub(crate) fn start_delay(&mut self, rule: u64, delay: Duration) -> bool {
         let (connection, now) = (self.connection(), self.now().mono);
-        let faults = &mut self.own_state().faults;
-        if faults.rules.iter().all(|it| it.id != rule) {
+        if self.general().faults.rules.iter().all(|it| it.id != rule) {
             return false;
         }
-        faults.delays.retain(|it| now < it.until);
-        faults.delays.push(Delay {
+        let delays = self.bookkeeping().delays;
+        delays.retain(|it| now < it.until);
+        delays.push(Delay {
             rule,
             connection,
             until: now + delay,
         });
-        self.wake_after(delay);
+        self.own_connection().wake_after(delay);
         true
     }
 

@@ -1,11 +1,30 @@
-//! The checks that precede every operation: permissions, and for changes that the data directory is ours and writable.
+//! Every way from a [`Caller`] to the broker. The fields of [`Gate`] and [`Caller`] are private, so
+//! other files have only the accessors here.
+//!
+//! | Accessors | Check | Result |
+//! |---|---|---|
+//! | `authorize`, `authorize_change`, `if_allowed` | a permission | the broker, for writing |
+//! | `view`, `if_visible`, `visible` | a permission | the broker, for reading |
+//! | `own_connection`, `own_read`, `observer`, `after_rollback`, `bookkeeping` | none | a narrow view, for writing |
+//! | `general` | none | the broker, for reading |
+//!
+//! Three operations at the end of this file are open to clients without any permission.
 
+use super::after_rollback::AfterRollback;
+use super::own_connection::OwnConnection;
+use super::own_read::OwnRead;
 use super::{ClientCertificate, Identity};
-use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, ResourceType, Run, Verdict};
-use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
+use crate::api::{Asked, ConnectionId, Now, Request, RequestError, invalid_request};
+use crate::auth::quota::Meters;
+use crate::auth::{Operation, Policy, Resource};
+use crate::broker::diagnosis::Observer;
+use crate::broker::faults::Delay;
 use crate::broker::read::reader::{Reader, ResponseMemory};
-use crate::broker::read::waiters::Waiters;
-use crate::broker::{Broker, Ticket};
+use crate::broker::refusals::Refusals;
+use crate::broker::security::logins::Logins;
+use crate::broker::security::passwords::Passwords;
+use crate::broker::stats::Stats;
+use crate::broker::{Broker, Outcome};
 use crate::fs::Fs;
 use crate::record::Isolation;
 
@@ -19,10 +38,6 @@ pub(crate) struct Gate<'a, F: Fs> {
 impl<F: Fs> Broker<F> {
     pub(crate) fn gate(&mut self, now: Now) -> Gate<'_, F> {
         Gate { broker: self, now }
-    }
-
-    pub(crate) fn reserve_schemas(&mut self, is_reserved: bool) {
-        self.store.reserves_schemas = is_reserved;
     }
 }
 
@@ -71,6 +86,7 @@ pub(crate) struct Caller<'a, F: Fs> {
     now: Now,
 }
 
+/// The client and its current request.
 impl<'a, F: Fs> Caller<'a, F> {
     /// Limits its reads to the memory that a response may take.
     pub(crate) fn with_memory(mut self, memory: &'a ResponseMemory) -> Self {
@@ -100,38 +116,6 @@ impl<'a, F: Fs> Caller<'a, F> {
         }
     }
 
-    /// For a login.
-    pub(crate) fn identity_mut(&mut self) -> &mut Identity {
-        self.identity
-    }
-
-    /// Counts an error that the broker did not see, such as a malformed request.
-    pub(crate) fn count_error(&mut self) {
-        self.broker.add_errors(1);
-    }
-
-    pub(crate) fn verdict(&self, run: &Run) -> &Verdict {
-        debug_assert!(
-            self.broker.store.has_flushed_in_turn(),
-            "a flush result is valid only between the flush and the end of the turn"
-        );
-        self.broker.store.verdict(run)
-    }
-
-    /// Whether the flush stored all changes of a transactional id. The markers of its decision may still follow.
-    pub(crate) fn is_txn_settled(&self, id: &str) -> bool {
-        self.is_txn_completing(id) || self.broker.transactions.check_settled(id).is_ok()
-    }
-
-    /// Whether a request for a transactional id must wait for the flush.
-    pub(crate) fn is_txn_completing(&self, id: &str) -> bool {
-        self.broker.transactions.is_completing(id)
-    }
-
-    pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
-        self.broker.store.commit_error(ticket)
-    }
-
     pub(crate) fn now(&self) -> Now {
         self.now
     }
@@ -144,60 +128,15 @@ impl<'a, F: Fs> Caller<'a, F> {
         self.identity
     }
 
-    /// Whether the caller has a permission. For omitting parts of a response; use [`Self::check`] to refuse.
-    #[inline]
-    pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        if self.is_refused_by_listener() {
-            return false;
-        }
-        let policy = &self.broker.security.policy;
-        !policy.is_protected()
-            || policy.allows(
-                &self.identity.principal,
-                self.identity.address,
-                operation,
-                self.classify(resource),
-            )
+    /// For a login.
+    pub(crate) fn identity_mut(&mut self) -> &mut Identity {
+        self.identity
     }
+}
 
-    /// The resource as ACLs see it.
-    #[inline]
-    pub(super) fn classify<'r>(&self, resource: Resource<'r>) -> Resource<'r> {
-        if resource == Resource::Topic(SCHEMAS_TOPIC.as_bytes()) && self.broker.store.owns_schemas()
-        {
-            return Resource::OwnSchemas;
-        }
-        resource
-    }
-
-    /// Refuses a caller that lacks a permission. Operations do this themselves; a handler calls it to get Kafka's order of errors.
-    #[inline]
-    pub(crate) fn check(
-        &self,
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> Result<(), RequestError> {
-        if self.may(operation, resource) {
-            return Ok(());
-        }
-        Err(self.refusal(operation, resource))
-    }
-
-    /// Checks the permission on a group and on a topic. The log gets both refusals, so that one round of advice is enough.
-    pub(super) fn authorize_both(
-        &mut self,
-        operation: Operation,
-        group: &[u8],
-        topic: &[u8],
-    ) -> Result<(), RequestError> {
-        let on_topic = self.check(operation, Resource::Topic(topic));
-        let on_group = self.check(operation, Resource::Group(group));
-        on_group
-            .and(on_topic)
-            .inspect_err(|_| self.broker.add_errors(1))
-    }
-
-    /// The broker, for an operation that writes nothing to the data directory.
+/// The broker, in return for a permission.
+impl<F: Fs> Caller<'_, F> {
+    /// For an operation that writes nothing to the data directory.
     #[inline]
     pub(super) fn authorize(
         &mut self,
@@ -209,7 +148,7 @@ impl<'a, F: Fs> Caller<'a, F> {
         Ok(self.broker)
     }
 
-    /// The broker, for an operation that writes to the data directory.
+    /// For an operation that writes to the data directory, which must still belong to this broker.
     #[inline]
     pub(super) fn authorize_change(
         &mut self,
@@ -223,6 +162,16 @@ impl<'a, F: Fs> Caller<'a, F> {
             .check_owner(now)
             .inspect_err(|_| broker.add_errors(1))?;
         Ok(broker)
+    }
+
+    /// As [`Self::authorize`], for an optional step. A denial is neither logged nor counted.
+    #[inline]
+    pub(super) fn if_allowed(
+        &mut self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<&mut Broker<F>> {
+        self.may(operation, resource).then_some(&mut *self.broker)
     }
 
     /// As [`Self::authorize`], by shared reference.
@@ -250,49 +199,105 @@ impl<'a, F: Fs> Caller<'a, F> {
             .into_iter()
             .filter(move |entry| self.sees(resource(entry)))
     }
+}
 
-    /// Whether listings show the resource. `describe` on the cluster shows the groups that no deny hides.
-    pub(super) fn sees(&self, resource: Resource<'_>) -> bool {
-        let (policy, identity) = (&self.broker.security.policy, self.identity());
-        let peer = || identity.principal.peer(identity.address);
-        self.may(Operation::Describe, resource)
-            || matches!(resource, Resource::Group(_))
-                && self.may(Operation::Describe, Resource::Cluster)
-                && policy
-                    .deciding_acl(peer(), Operation::Describe, resource)
-                    .is_none()
+/// What the broker keeps in memory about its clients' logins, quotas and errors.
+pub(super) struct Bookkeeping<'a> {
+    pub(super) policy: &'a Policy,
+    pub(super) logins: &'a mut Logins,
+    pub(super) passwords: &'a mut Passwords,
+    pub(super) meters: &'a mut Meters,
+    pub(super) refusals: &'a mut Refusals,
+    /// The responses that fault rules hold back.
+    pub(super) delays: &'a mut Vec<Delay>,
+    pub(super) stats: &'a mut Stats,
+}
+
+/// Access without a permission. None of it returns the broker or its store for writing.
+impl<F: Fs> Caller<'_, F> {
+    #[inline]
+    pub(crate) fn own_connection(&mut self) -> OwnConnection<'_, F> {
+        OwnConnection::new(self.broker, self.identity, self.now)
     }
 
-    pub(super) fn sees_topic(&self, topic: &str) -> bool {
-        self.sees(Resource::Topic(topic.as_bytes()))
+    pub(crate) fn own_read(&mut self) -> OwnRead<'_, F> {
+        self.own_fetch("")
     }
 
-    /// The broker, if the caller may know of both the group and the topic.
-    pub(super) fn if_both_visible(&self, group: &[u8], topic: &str) -> Option<&Broker<F>> {
-        self.if_visible(Resource::Group(group))
-            .filter(|_| self.sees_topic(topic))
+    /// As [`Self::own_read`], under the quota of a Kafka client id.
+    #[inline]
+    pub(crate) fn own_fetch(&mut self, client_id: &str) -> OwnRead<'_, F> {
+        let reader = self.reader_as(client_id);
+        OwnRead::new(self.broker, reader, self.now)
     }
 
-    /// Whether listings show every resource of a type.
-    pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
-        let (policy, identity) = (&self.broker.security.policy, self.identity());
-        !self.is_refused_by_listener()
-            && (!policy.is_protected()
-                || policy.describes_all(&identity.principal, identity.address, kind))
+    #[inline]
+    pub(super) fn observer(&mut self) -> Observer<'_, F> {
+        Observer {
+            observations: &mut self.broker.observations,
+            groups: &self.broker.groups,
+            store: &self.broker.store,
+        }
     }
 
-    /// The broker, for facts that name no topic, group or transaction.
+    /// `None` unless there was a recent rollback.
+    #[inline]
+    pub(super) fn after_rollback(&mut self) -> Option<AfterRollback<'_, F>> {
+        AfterRollback::new(&mut self.broker.store, self.identity, self.now)
+    }
+
+    #[inline]
+    pub(super) fn bookkeeping(&mut self) -> Bookkeeping<'_> {
+        let broker = &mut *self.broker;
+        Bookkeeping {
+            policy: &broker.security.policy,
+            logins: &mut broker.security.logins,
+            passwords: &mut broker.security.passwords,
+            meters: &mut broker.security.meters,
+            refusals: &mut broker.refusals,
+            delays: &mut broker.faults.delays,
+            stats: &mut broker.store.stats,
+        }
+    }
+
+    /// For facts that name no topic, group or transaction, or that the operation filters itself.
+    /// The data directory can be written by shared reference, but never do that through this.
     pub(super) fn general(&self) -> &Broker<F> {
         self.broker
     }
+}
 
-    /// The waiters, for the entry of this connection.
-    pub(super) fn waiters(&mut self) -> (&mut Waiters, ConnectionId) {
-        (&mut self.broker.store.waiters, self.identity.connection)
+/// The operations that need no permission, and fit no view.
+impl<F: Fs> Caller<'_, F> {
+    /// Fails with the reason while storage refuses appends. It needs no login either.
+    pub(crate) fn check_health(&mut self) -> Result<(), String> {
+        self.broker.store.check_health(self.now)
     }
 
-    /// The broker, for the state of this connection: what it waits for was authorized when the wait began.
-    pub(super) fn own_state(&mut self) -> &mut Broker<F> {
-        self.broker
+    /// Executes a request that names no resource. An ACK needs a running CONSUME, which was
+    /// authorized, and `dispatch` filters the listings afterwards.
+    pub(super) fn handle_unnamed(
+        &mut self,
+        request: &Request<'_>,
+    ) -> Result<Outcome, RequestError> {
+        use Request::{Ack, Groups, Stop, Sync, Topics};
+        if !matches!(request, Ack { .. } | Stop | Sync | Topics | Groups) {
+            return Err(invalid_request("the request was not authorized"));
+        }
+        let reader = Reader::new(self.connection());
+        self.broker.handle_for(reader, request, self.now)
+    }
+
+    /// The first records of `_schemas` among the offsets. The registry filters them by subject.
+    #[cfg(feature = "schemas")]
+    pub(crate) fn read_schemas(
+        &mut self,
+        offsets: std::ops::Range<i64>,
+    ) -> Result<crate::api::Browsed, RequestError> {
+        use super::schemas::{READ_BYTES, TARGET};
+        self.check_admitted()?;
+        let stretch = crate::api::Stretch::new(offsets, u64::MAX, READ_BYTES);
+        let (reader, store) = (Reader::new(self.connection()), &mut self.broker.store);
+        store.browse_uncounted(reader, TARGET, stretch, |_| true)
     }
 }

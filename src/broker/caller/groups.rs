@@ -19,7 +19,6 @@ use crate::broker::configs::Setting;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::check_name;
 use crate::broker::hash::hash;
-use crate::broker::read::waiters::Wait;
 use crate::broker::{Activity, Broker, Ticket, TopicLags};
 use crate::fs::Fs;
 use crate::ordered::CollectTree;
@@ -61,7 +60,9 @@ impl<F: Fs> Caller<'_, F> {
         {
             self.note_if_evicted(join.group);
         }
-        Ok(self.or_wait(joined.map(MemberAnswer::Joined)))
+        Ok(self
+            .own_connection()
+            .respond_or_wait(joined.map(MemberAnswer::Joined)))
     }
 
     pub(crate) fn sync_group(
@@ -82,27 +83,9 @@ impl<F: Fs> Caller<'_, F> {
         );
         self.observe_member(membership.group, membership.member, None);
         self.observe_start(membership.group);
-        Ok(self.or_wait(synced.map(MemberAnswer::Synced)))
-    }
-
-    /// Without an answer, the connection waits for [`Self::poll_member`].
-    fn or_wait(&mut self, answer: Option<MemberAnswer>) -> Option<MemberAnswer> {
-        if answer.is_none() {
-            let (waiters, connection) = self.waiters();
-            waiters.park(connection, Wait::Member(None), None);
-        }
-        answer
-    }
-
-    /// The answer to the connection's join or sync, once there is one.
-    pub(crate) fn poll_member(&mut self) -> Option<MemberAnswer> {
-        let (waiters, connection) = self.waiters();
-        let Wait::Member(answer) = &mut waiters.get_mut(connection)?.wait else {
-            return None;
-        };
-        let answer = *answer.take()?;
-        waiters.remove(connection);
-        Some(answer)
+        Ok(self
+            .own_connection()
+            .respond_or_wait(synced.map(MemberAnswer::Synced)))
     }
 
     pub(crate) fn heartbeat(&mut self, membership: &Membership<'_>) -> Result<(), RequestError> {
@@ -131,7 +114,7 @@ impl<F: Fs> Caller<'_, F> {
         }
         if activity == Activity::MemberCommit && self.may(Read, Group(membership.group.as_bytes()))
         {
-            self.own_state().observations.note_member_commit(
+            self.observer().observations.note_member_commit(
                 membership.group,
                 membership.member,
                 now.mono,
@@ -234,16 +217,15 @@ impl<F: Fs> Caller<'_, F> {
         self.authorize_change(Read, Topic(target.topic))?
             .coordinator()
             .queue_offset_deletion(group.as_bytes(), target)?;
-        let observations = &mut self.own_state().observations;
+        let observations = self.observer().observations;
         observations.note_offset_deletion(group, &String::from_utf8_lossy(target.topic));
         Ok(())
     }
 
     /// Makes the deletions of groups and offsets durable that this request was allowed to make.
     pub(crate) fn sync_deletions(&mut self) -> Result<(), RequestError> {
-        let now = self.now();
         let lines = self.deletion_lines();
-        self.own_state().coordinator().sync_deletions(now)?;
+        self.own_connection().store_deletions()?;
         for line in lines {
             self.audit(line);
         }
@@ -424,7 +406,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Identifies the client's permissions, unless it sees all topics.
     fn viewer(&self) -> Option<u64> {
-        (!self.sees_all(ResourceType::Topic)).then(|| hash(self.permission_key()))
+        (!self.sees_all(ResourceType::Topic)).then(|| hash(self.identity().permission_key()))
     }
 
     fn hidden_topics(&self) -> BTreeSet<String> {

@@ -9,12 +9,6 @@ use crate::broker::warnings::{RESTORED_CLIENTS, Warning};
 use crate::fs::Fs;
 
 impl<F: Fs> Caller<'_, F> {
-    /// Fails with the reason while storage refuses appends. Anybody may ask.
-    pub(crate) fn check_health(&mut self) -> Result<(), String> {
-        let now = self.now();
-        self.own_state().store.check_health(now)
-    }
-
     /// Every kind of warning. A message may name any topic or group, so only a user who sees all of them gets the details.
     pub(crate) fn warnings(&self) -> Result<Vec<Warning>, RequestError> {
         let mut warnings = self.view(Describe, Cluster)?.warnings(self.now());

@@ -2,10 +2,13 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
+use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::api::ConnectionId;
 use crate::auth::{LoginScope, Policy, Principal};
+use crate::broker::diagnosis::client_key;
+use crate::broker::hash::hash;
 use crate::broker::usage::ConnectionUsage;
 
 const NO_CERTIFICATE: &str = "presented no certificate; a client omits one whose CA is not in --tls-client-ca, or whose key type is not supported";
@@ -127,6 +130,21 @@ impl Identity {
 
     pub(crate) fn address(&self) -> Option<IpAddr> {
         self.address
+    }
+
+    /// Equal for the connections of one client: those with the same address, user and client id.
+    pub(crate) fn client_key(&self) -> u64 {
+        client_key(self.address, self.principal.name(), self.client_id)
+    }
+
+    /// Equal for clients with the same permissions.
+    pub(super) fn permission_key(&self) -> impl Hash {
+        (self.address, self.principal.name())
+    }
+
+    /// Equal for the consumer and the producer of one application.
+    pub(super) fn application_key(&self, group: &str) -> u64 {
+        hash((self.permission_key(), group))
     }
 
     /// The peer without its port.

@@ -197,7 +197,7 @@ impl<F: Fs> Caller<'_, F> {
             ));
         }
         ready!(self.login_turn(user))?;
-        let security = &mut self.own_state().security;
+        let security = self.bookkeeping();
         let attempt = Attempt {
             connection,
             started,
@@ -224,12 +224,11 @@ impl<F: Fs> Caller<'_, F> {
     fn login_turn(&mut self, user: &[u8]) -> Poll<Result<(), RequestError>> {
         let (connection, now, address) =
             (self.connection(), self.now().mono, self.identity().address);
-        let broker = self.own_state();
-        let logins = &mut broker.security.logins;
+        let logins = self.bookkeeping().logins;
         match logins.pending.get(&connection).map(|login| login.stage) {
             None => match logins.held_until(address, now) {
                 Some(until) => {
-                    broker.security.pauses.set(connection, until);
+                    self.own_connection().wake_at(until);
                     self.defer_login(user, Stage::Held(until));
                     Poll::Pending
                 }
@@ -237,7 +236,7 @@ impl<F: Fs> Caller<'_, F> {
             },
             Some(Stage::Verifying) => Poll::Pending,
             Some(Stage::Held(until) | Stage::Failed(until)) if until > now => {
-                broker.security.pauses.set(connection, until);
+                self.own_connection().wake_at(until);
                 Poll::Pending
             }
             Some(Stage::Held(_) | Stage::Verified) => {
@@ -246,11 +245,11 @@ impl<F: Fs> Caller<'_, F> {
             }
             Some(Stage::Failed(_)) => {
                 logins.pending.remove(&connection);
-                broker.add_errors(1);
+                self.count_error();
                 // An unknown name may be a password in the wrong field.
                 outcome::note_denial(
                     None,
-                    &match broker.security.policy.principal(user) {
+                    &match self.general().security.policy.principal(user) {
                         Some(_) => format!(
                             "the password of {} is wrong, or not set for this mechanism or listener",
                             quoted(user)
@@ -283,11 +282,7 @@ impl<F: Fs> Caller<'_, F> {
             stage,
         };
         let connection = self.connection();
-        self.own_state()
-            .security
-            .logins
-            .pending
-            .insert(connection, login);
+        self.bookkeeping().logins.pending.insert(connection, login);
     }
 
     /// Fails a login that has no valid form. On a protected broker, that takes as long as a wrong password.
@@ -299,9 +294,8 @@ impl<F: Fs> Caller<'_, F> {
             return Poll::Ready(RequestError::new(Code::AuthFailed, reason));
         }
         let failure = format!("peer={} failed to log in: {reason}", self.identity().host());
-        let (connection, now) = (self.connection(), self.now().mono);
         self.defer(failure, Stage::Verifying);
-        self.own_state().security.fail_login(connection, now, now);
+        self.own_connection().fail_login();
         Poll::Pending
     }
 
@@ -310,8 +304,7 @@ impl<F: Fs> Caller<'_, F> {
         let (address, now) = (self.identity().address, self.now().mono);
         outcome::note_denial(None, reason);
         let line = format!("peer={} failed to log in: {reason}", self.identity().host());
-        self.own_state()
-            .security
+        self.bookkeeping()
             .logins
             .record_failure(address, &line, now);
         RequestError::new(Code::AuthFailed, reason)
@@ -337,17 +330,9 @@ impl<F: Fs> Caller<'_, F> {
         if let Some(proved) = scram.finish(message, &self.general().security.policy) {
             return Poll::Ready(Ok(proved));
         }
-        let (connection, now) = (self.connection(), self.now().mono);
         self.defer_login(scram.user.as_bytes(), Stage::Verifying);
-        self.own_state().security.fail_login(connection, now, now);
+        self.own_connection().fail_login();
         Poll::Pending
-    }
-
-    /// Has a waiting fetch answered in this turn, which checks its permissions again.
-    pub(crate) fn expire_wait(&mut self) {
-        let now = self.now().mono;
-        let (waiters, connection) = self.waiters();
-        waiters.set_deadline(connection, Some(now));
     }
 
     /// The listener's scope, narrowed to PLAIN if SCRAM is not enabled there.

@@ -76,12 +76,6 @@ impl<F: Fs> Caller<'_, F> {
         Ok(settings)
     }
 
-    /// Releases the records of `on_close=release` without waiting for the peer to close its side.
-    pub(crate) fn release_on_close(&mut self) {
-        let connection = self.connection();
-        self.own_state().coordinator().disconnect_worker(connection);
-    }
-
     /// The partitions of a queue in order, starting at a topic and number.
     pub(crate) fn queue_partitions<'s>(
         &'s self,

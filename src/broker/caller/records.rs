@@ -1,13 +1,13 @@
 //! Appends and fetches, and the records, segments and indexes that the page shows.
 
 use std::ops::Range;
-use std::rc::Rc;
 use std::time::Duration;
 
 use super::Caller;
+use super::own_read::{AuthorizedChanges, FetchChanges};
 use crate::api::{
-    AppendedBatch, Browsed, FetchPart, IndexRow, IndexRows, OffsetSpec, PartitionOverview, Payload,
-    RequestError, RetentionOutlook, Run, SegmentOverview, SmallList, Stretch, Target,
+    AppendedBatch, Browsed, IndexRow, IndexRows, OffsetSpec, PartitionOverview, Payload,
+    RequestError, RetentionOutlook, Run, SegmentOverview, Stretch, Target,
 };
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
@@ -85,9 +85,8 @@ impl<F: Fs> Caller<'_, F> {
         payload: &Payload<'_>,
         check: &dyn RecordCheck,
     ) -> Result<(), RequestError> {
-        let store = &mut self.own_state().store;
-        let checked = store.check_records(payload, check);
-        store.counted(checked)
+        let checked = self.general().store.check_records(payload, check);
+        checked.inspect_err(|_| self.count_error())
     }
 
     pub(crate) fn append_encoded(
@@ -110,7 +109,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(super) fn wait_for_retention(&mut self) -> Duration {
         let elapsed = self.now().mono.subsec_nanos() % RETENTION_POLL_NANOS;
         let wait = Duration::new(0, RETENTION_POLL_NANOS - elapsed);
-        self.wake_after(wait);
+        self.own_connection().wake_after(wait);
         wait
     }
 
@@ -145,56 +144,26 @@ impl<F: Fs> Caller<'_, F> {
         broker.store.end_of_epoch(target, epoch)
     }
 
-    /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.
+    /// Changes the partitions of the connection's fetch and reads them; `None` if it waits.
+    /// Partitions without the Read permission are left out.
     #[inline]
     pub(crate) fn start_fetch(
         &mut self,
-        mut changes: SmallList<(usize, Option<FetchPart>)>,
+        changes: FetchChanges,
         options: FetchOptions,
         client_id: &str,
     ) -> Option<SlotResults> {
-        let mut allowed: Option<Rc<str>> = None;
-        for (_, change) in &mut *changes {
-            let Some(part) = change else { continue };
-            if allowed
-                .as_ref()
-                .is_some_and(|topic| Rc::ptr_eq(topic, &part.topic))
-            {
-                continue;
-            }
-            if self.may(Read, Topic(part.topic.as_bytes())) {
-                allowed = Some(Rc::clone(&part.topic));
-            } else {
-                *change = None;
-            }
-        }
-        let (reader, now) = (self.reader_as(client_id), self.now());
-        if self
-            .own_state()
-            .store
-            .note_jumps(reader.connection, &changes, now.mono)
-        {
+        let changes = AuthorizedChanges::new(changes, self);
+        if self.own_connection().note_jumps(changes.as_slice()) {
             // If the consumer's first fetch was out of range, this one is its start.
-            self.observe_fetch(&changes, &options, client_id);
+            self.observe_fetch(changes.as_slice(), &options, client_id);
         }
-        self.own_state()
-            .store
-            .start_fetch(reader, changes, options, now)
+        self.own_fetch(client_id).start_fetch(changes, options)
     }
 
     pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {
         let fetches = &self.general().store.waiters.fetches;
         fetches.has_room(self.connection(), partitions)
-    }
-
-    pub(crate) fn close_fetch_session(&mut self) {
-        let (waiters, connection) = self.waiters();
-        waiters.fetches.close(connection);
-    }
-
-    pub(crate) fn poll_fetch(&mut self, client_id: &str) -> Option<SlotResults> {
-        let (reader, now) = (self.reader_as(client_id), self.now());
-        self.own_state().store.poll_fetch(reader, now)
     }
 
     pub(crate) fn resolve(
@@ -210,14 +179,13 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Whether a read may run without blocking on the disk. If not, the session pauses, and asks again. Errors are left to the read.
     pub(crate) fn prefetch(&mut self, target: Target<'_>, offset: i64, read: Prefetch) -> bool {
-        if !self.may(Read, Topic(target.topic)) {
+        let Some(Broker { store, .. }) = self.if_allowed(Read, Topic(target.topic)) else {
             return true;
-        }
-        let store = &mut self.own_state().store;
+        };
         let found = store.find_partition(target).ok();
         let is_ready = found.is_none_or(|(key, _)| store.prefetch_log(key, offset, read));
         if !is_ready {
-            self.wake_after(PREFETCH_POLL);
+            self.own_connection().wake_after(PREFETCH_POLL);
         }
         is_ready
     }

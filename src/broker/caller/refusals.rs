@@ -50,7 +50,7 @@ impl<F: Fs> Caller<'_, F> {
             }
         };
         let peer = self.identity().peer().to_owned();
-        self.own_state().refusals.add(Refusal {
+        self.bookkeeping().refusals.add(Refusal {
             subject,
             kind,
             peer,
@@ -74,7 +74,7 @@ impl<F: Fs> Caller<'_, F> {
             kind,
             name,
         };
-        self.own_state().refusals.newest()?.need = Some(need);
+        self.bookkeeping().refusals.newest()?.need = Some(need);
         Some(())
     }
 
@@ -92,7 +92,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Removes entries of the caller's host whose cause has turned out to be harmless.
     pub(crate) fn withdraw_refusals(&mut self, is_resolved: impl Fn(&Refusal) -> bool) {
         let host = self.identity().host();
-        let refusals = &mut self.own_state().refusals;
+        let refusals = self.bookkeeping().refusals;
         refusals.withdraw(|entry| entry.subject.host == host && is_resolved(entry));
     }
 

@@ -1,15 +1,14 @@
-//! The permissions of each [`Request`].
+//! The permissions of each [`Request`], and what a handler learns about the result of a request.
 
 use crate::api::word::group_name;
 use crate::api::{
-    Consume, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
+    ApiError, Consume, OffsetSpec, Request, RequestError, Response, Run, TailFrom, Target, Verdict,
 };
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use crate::auth::Resource::{Cluster, Group, Topic};
-use crate::broker::read::waiters::Wait;
-use crate::broker::{Activity, Broker, ConsumeId, Outcome, Resumed};
+use crate::broker::{Activity, Broker, ConsumeId, Outcome, Ticket};
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::work::Budget;
@@ -37,14 +36,6 @@ impl<F: Fs> Caller<'_, F> {
             Request::Forget(group) => self.dispatch(&Request::Forget(&group_name(group)?)),
             _ => self.dispatch(request),
         }
-    }
-
-    /// Sets the token of the connection's next CONSUME, which replaces a member of the same user
-    /// with the same token.
-    pub(crate) fn set_token(&mut self, token: Option<u64>) {
-        let token = token.map(|it| (self.identity().principal.name().into(), it));
-        let connection = self.connection();
-        self.own_state().groups.set_token(connection, token);
     }
 
     /// An operator's commit, which the diagnosis does not take for a consumer's. `group` is escaped, as in a request.
@@ -78,7 +69,7 @@ impl<F: Fs> Caller<'_, F> {
             return self.dispatch(&commit(offset));
         }
         let now = self.now();
-        let store = &mut self.authorize_request(&commit(offset))?.store;
+        let store = &mut self.authorize_commit(group, target)?.store;
         let resolved = store
             .find_partition(target)
             .and_then(|(key, _)| store.offset_of(key, offset, Isolation::Committed, now));
@@ -96,9 +87,11 @@ impl<F: Fs> Caller<'_, F> {
         let (reader, now) = (self.reader(), self.now());
         let refusal = self.general().store.schemas_refusal(request);
         let draft = self.begin_audit(request);
-        let broker = self.authorize_request(request)?;
-        let handled = refusal.map_or_else(|| broker.handle_for(reader, request, now), Err);
-        let mut outcome = broker.store.counted(handled)?;
+        let handled = match self.authorize_request(request)? {
+            Some(broker) => refusal.map_or_else(|| broker.handle_for(reader, request, now), Err),
+            None => self.handle_unnamed(request),
+        };
+        let mut outcome = handled.inspect_err(|_| self.count_error())?;
         if let Some(draft) = draft {
             self.finish_audit(&draft, request, &outcome);
         }
@@ -141,11 +134,8 @@ impl<F: Fs> Caller<'_, F> {
             _ => return true,
         };
         let now = self.now();
-        !self.sees(Topic(target.topic))
-            || self
-                .own_state()
-                .store
-                .preload_segments(target, time, budget, now)
+        self.if_allowed(Describe, Topic(target.topic))
+            .is_none_or(|broker| broker.store.preload_segments(target, time, budget, now))
     }
 
     /// Executes a request whose response is immediate.
@@ -156,49 +146,45 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    pub(crate) fn resume(&mut self) -> Resumed {
-        let (reader, now) = (self.reader(), self.now());
-        self.own_state().resume_reader(reader, now)
-    }
-
-    /// See [`Broker::tail_position`].
-    pub(crate) fn tail_position(&mut self) -> Option<(PartitionKey, u32, i64)> {
-        let reader = self.reader();
-        self.own_state().store.next_of_tail(reader)
-    }
-
-    /// Advances a tail past the `lines` that were encoded for another one. Returns false if they exceed the limits of a read.
-    pub(crate) fn skip_tail(&mut self, number: u32, to: i64, payload: u64, lines: &[u8]) -> bool {
-        let (reader, bytes) = (self.reader(), lines.len() as u64);
-        let fits = reader.within_quota(bytes) == bytes && reader.admits(bytes);
-        if fits {
-            let store = &mut self.own_state().store;
-            store.skip_tail(reader.connection, number, to, payload);
-        }
-        fits
-    }
-
     /// See [`Broker::commits_taken`].
     pub(crate) fn commits_taken(&self) -> Option<ConsumeId> {
         self.general().commits_taken(self.connection())
     }
 
-    /// Parks the connection, to be resumed as soon as a turn has work budget left. [`Self::stop`] ends the wait.
-    pub(crate) fn wake_self(&mut self) {
-        let (waiters, connection) = self.waiters();
-        waiters.park(connection, Wait::News(Vec::new()), None);
-        waiters.wake_one(connection);
+    /// Counts an error for STATS. A handler calls it for one that the broker did not see, such as a
+    /// malformed request.
+    pub(crate) fn count_error(&mut self) {
+        self.bookkeeping().stats.errors += 1;
     }
 
-    /// Ends whatever the connection waits for.
-    pub(crate) fn stop(&mut self) {
-        let (connection, mono) = (self.connection(), self.now().mono);
-        self.own_state().stop(connection);
-        self.own_state().groups.classic.forget(connection, mono);
+    pub(crate) fn verdict(&self, run: &Run) -> &Verdict {
+        let store = &self.general().store;
+        debug_assert!(
+            store.has_flushed_in_turn(),
+            "a flush result is valid only between the flush and the end of the turn"
+        );
+        store.verdict(run)
     }
 
-    fn authorize_request(&mut self, request: &Request<'_>) -> Result<&mut Broker<F>, RequestError> {
-        match *request {
+    pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
+        self.general().store.commit_error(ticket)
+    }
+
+    fn authorize_commit(
+        &mut self,
+        group: &[u8],
+        target: Target<'_>,
+    ) -> Result<&mut Broker<F>, RequestError> {
+        self.authorize_both(Read, group, target.topic)?;
+        self.authorize_change(Read, Topic(target.topic))
+    }
+
+    /// `None` for a request that names no resource, and is open to every admitted client.
+    fn authorize_request(
+        &mut self,
+        request: &Request<'_>,
+    ) -> Result<Option<&mut Broker<F>>, RequestError> {
+        let broker = match *request {
             Request::Append(target, _) => self.authorize_change(Write, Topic(target.topic)),
             Request::Read { target, .. }
             | Request::Fetch { target, .. }
@@ -213,10 +199,7 @@ impl<F: Fs> Caller<'_, F> {
                 broker.introduce(connection, &peer);
                 Ok(broker)
             }
-            Request::Commit { group, target, .. } => {
-                self.authorize_both(Read, group, target.topic)?;
-                self.authorize_change(Read, Topic(target.topic))
-            }
+            Request::Commit { group, target, .. } => self.authorize_commit(group, target),
             Request::Committed { group, target } => {
                 self.authorize_both(Describe, group, target.topic)?;
                 self.authorize(Describe, Topic(target.topic))
@@ -236,16 +219,13 @@ impl<F: Fs> Caller<'_, F> {
             Request::Alter { topic, .. } => self.authorize_change(AlterConfigs, Topic(topic)),
             Request::Partitions(topic, _) => self.authorize_change(Alter, Topic(topic)),
             Request::Stats => self.authorize(Describe, Cluster),
-            // An ACK needs a running CONSUME, and listings are filtered afterwards.
             Request::Ack { .. }
             | Request::Stop
             | Request::Sync
             | Request::Topics
-            | Request::Groups => {
-                self.check_admitted()?;
-                Ok(self.own_state())
-            }
-        }
+            | Request::Groups => return self.check_admitted().map(|()| None),
+        };
+        broker.map(Some)
     }
 
     fn omit_hidden(&self, request: &Request<'_>, response: &mut Response) {

@@ -1,11 +1,10 @@
 //! Recognizes the clients that have outlived a rollback. `broker/rollback` has the rules.
 
 use super::Caller;
-use crate::api::{FetchPart, GroupFault, RequestError, Target, quoted};
+use crate::api::{GroupFault, RequestError, Target};
 use crate::auth::Operation::Read;
 use crate::auth::Resource::{Group, Topic};
 use crate::auth::quota::metered_id;
-use crate::broker::hash::hash;
 use crate::broker::refusals::{RefusalKind, Subject};
 use crate::fs::Fs;
 use crate::murmur2::murmur2;
@@ -20,23 +19,14 @@ impl<F: Fs> Caller<'_, F> {
         self.general().groups.live_kind(group.as_bytes()).is_some()
     }
 
-    /// Equal for the consumer and the producer of one application.
-    fn application_key(&self, group: &str) -> u64 {
-        hash((self.permission_key(), group))
-    }
-
     /// Notes a request from a client that takes itself for a member of the group.
     pub(super) fn note_if_evicted(&mut self, group: &str) {
         if self.follows_rollback()
             && !self.has_members(group)
             && self.may(Read, Group(group.as_bytes()))
+            && let Some(mut rollback) = self.after_rollback()
         {
-            let (member, now) = ((self.client_key(), self.connection()), self.now());
-            let store = &mut self.own_state().store;
-            if store.evicted_group(group).is_none_or(|it| !it.has_rejoined) {
-                store.note_survivor(now);
-            }
-            store.note_eviction(group, Some(member), now);
+            rollback.note_evicted(group);
         }
     }
 
@@ -54,9 +44,10 @@ impl<F: Fs> Caller<'_, F> {
         }
         let store = &self.view(Read, Topic(target.topic))?.store;
         let (key, partition) = store.find_partition(target)?;
+        let member = (self.identity().client_key(), self.connection());
         let is_suspect = match transactional_id {
             Some(_) => store.is_rejoining(Some(group)),
-            None => store.is_evicted_member(group, (self.client_key(), self.connection())),
+            None => store.is_evicted_member(group, member),
         };
         let Some(log) = store.log(key).filter(|_| is_suspect) else {
             return Ok(());
@@ -73,15 +64,16 @@ impl<F: Fs> Caller<'_, F> {
             return Ok(());
         }
         let is_beyond_end = offset > log.log_end_offset();
-        let application = self.application_key(group);
-        let store = &mut self.own_state().store;
-        if transactional_id.is_none_or(|id| store.refuse_producer(id, application, subscribes))
+        let Some(mut rollback) = self.after_rollback() else {
+            return Ok(());
+        };
+        if transactional_id.is_none_or(|id| rollback.refuse_producer(id, group, subscribes))
             || is_beyond_end
         {
             return Err(GroupFault::UnknownMember.into());
         }
         if !subscribes {
-            store.report_skip(group, key, offset);
+            rollback.report_skip(group, key, offset);
         }
         Ok(())
     }
@@ -98,25 +90,18 @@ impl<F: Fs> Caller<'_, F> {
         }
         let is_member =
             names_partitions && self.has_members(group) && self.may(Read, Group(group.as_bytes()));
-        let (client, application, now) =
-            (self.client_key(), self.application_key(group), self.now());
         let uncommitted: Vec<_> = uncommitted.collect();
         let has_offsets = uncommitted.is_empty()
             && (names_partitions || !self.committed_offsets(group).is_empty());
-        let store = &mut self.own_state().store;
-        store.note_positioned(client);
-        // Without an offset to return to, a consumer keeps its position until it rejoins.
-        if is_member || has_offsets {
-            store.admit_producers(application);
+        if let Some(mut rollback) = self.after_rollback() {
+            rollback.note_offset_fetch(group, is_member, has_offsets);
         }
-        if is_member {
-            store.note_rejoin(group, now);
-            if !uncommitted.is_empty()
-                && let Some(places) = self.subscribed_by_caller(group, uncommitted)
-            {
-                let store = &mut self.own_state().store;
-                store.expect_lookups(group, client, &places, now);
-            }
+        if is_member
+            && !uncommitted.is_empty()
+            && let Some(places) = self.subscribed_by_caller(group, uncommitted)
+            && let Some(mut rollback) = self.after_rollback()
+        {
+            rollback.expect_lookups(group, &places);
         }
     }
 
@@ -137,34 +122,8 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Notes an authorized lookup of an offset. `end` is the result if it asked for the latest one.
     pub(crate) fn note_offset_lookup(&mut self, target: Target<'_>, end: Option<i64>) {
-        if !self.follows_rollback() {
-            return;
-        }
-        let client = self.client_key();
-        let store = &mut self.own_state().store;
-        store.note_positioned(client);
-        if let Some(end) = end
-            && let Ok((key, _)) = store.find_partition(target)
-        {
-            store.note_end_lookup(client, key, end);
-        }
-    }
-
-    /// Notes where a connection begins to fetch.
-    pub(super) fn note_first_fetch<'p>(
-        &mut self,
-        mut parts: impl Iterator<Item = &'p FetchPart>,
-        client_id: &str,
-    ) {
-        if !self.follows_rollback() {
-            return;
-        }
-        let client = self.client_key();
-        let store = &mut self.own_state().store;
-        let is_ahead = parts.any(|part| store.is_fetch_ahead(client, part));
-        store.note_positioned(client);
-        if is_ahead {
-            self.note_ahead(ClientRole::Consumer, client_id);
+        if let Some(mut rollback) = self.after_rollback() {
+            rollback.note_offset_lookup(target, end);
         }
     }
 
@@ -177,8 +136,10 @@ impl<F: Fs> Caller<'_, F> {
     /// Names the client if its append has raised [`Self::sequence_gaps`] above `before`.
     #[inline]
     pub(crate) fn note_gaps_since(&mut self, before: u64, client_id: &str) {
-        if self.sequence_gaps() != before {
-            self.note_ahead(ClientRole::Producer, client_id);
+        if self.sequence_gaps() != before
+            && let Some(mut rollback) = self.after_rollback()
+        {
+            rollback.note_ahead(ClientRole::Producer, client_id);
         }
     }
 
@@ -208,23 +169,9 @@ impl<F: Fs> Caller<'_, F> {
         if let Some(id) = &subject.transactional_id
             && subject.error == "INVALID_PRODUCER_ID_MAPPING"
             && kind != RefusalKind::Injected
+            && let Some(mut rollback) = self.after_rollback()
         {
-            self.note_ahead(ClientRole::TransactionalProducer, id);
-        }
-    }
-
-    #[cold]
-    fn note_ahead(&mut self, role: ClientRole, id: &str) {
-        if self.follows_rollback() {
-            let id = if id.is_empty() { "a client" } else { id };
-            let name = format!("{} at {}", quoted(id.as_bytes()), self.identity().host());
-            let now = self.now();
-            let store = &mut self.own_state().store;
-            store.note_client_ahead(role, name);
-            // A consumer may only have chosen an offset of its own.
-            if role != ClientRole::Consumer {
-                store.note_survivor(now);
-            }
+            rollback.note_ahead(ClientRole::TransactionalProducer, id);
         }
     }
 }

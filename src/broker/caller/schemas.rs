@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
-use crate::api::{Browsed, ErrorCode, RequestError, Run, Stretch, Target};
+use crate::api::{ErrorCode, RequestError, Run, Target};
 use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
 use crate::broker::RunKeys;
 use crate::broker::configs::SchemaRules;
 use crate::broker::errors;
 use crate::broker::partition::Partition;
-use crate::broker::read::reader::Reader;
 use crate::broker::state_topics::{STATE_CONFIGS, is_always_compacted};
 use crate::fs::Fs;
 use crate::fs::task::Task;
@@ -17,13 +16,13 @@ use crate::storage::data_dir::TopicUuid;
 
 use super::Caller;
 
-const TARGET: Target<'static> = Target {
+pub(super) const TARGET: Target<'static> = Target {
     topic: SCHEMAS_TOPIC.as_bytes(),
     partition: Some(0),
 };
 
 /// How much one read takes.
-const READ_BYTES: u64 = 128 * 1024;
+pub(super) const READ_BYTES: u64 = 128 * 1024;
 
 /// A key and its value.
 pub(crate) type SchemaRecord = (Vec<u8>, Option<Vec<u8>>);
@@ -76,16 +75,6 @@ impl<F: Fs> Caller<'_, F> {
     /// The lowest id for a new schema. Lower ones may have been given after a backup that was restored.
     pub(crate) fn schema_id_floor(&self) -> i32 {
         self.general().store.schema_id_floor()
-    }
-
-    /// The first records among the offsets.
-    pub(crate) fn read_schemas(&mut self, offsets: Range<i64>) -> Result<Browsed, RequestError> {
-        self.check_admitted()?;
-        let stretch = Stretch::new(offsets, u64::MAX, READ_BYTES);
-        let reader = Reader::new(self.connection());
-        self.own_state()
-            .store
-            .browse_uncounted(reader, TARGET, stretch, |_| true)
     }
 
     /// Appends at `offset`. `None` asks for another try in the next turn: the topic is new, or this turn has appended to it.
@@ -153,11 +142,11 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn set_schema_conflicts(&mut self, ids: usize) {
-        self.own_state().store.stats.schema_id_conflicts = ids;
+        self.bookkeeping().stats.schema_id_conflicts = ids;
     }
 
     pub(crate) fn set_schema_usage(&mut self, entries: usize, bytes: usize) {
-        let stats = &mut self.own_state().store.stats;
+        let stats = self.bookkeeping().stats;
         (stats.schema_entries, stats.schema_bytes) = (entries, bytes);
     }
 
@@ -167,7 +156,7 @@ impl<F: Fs> Caller<'_, F> {
         indexes: Option<String>,
         global_context: Option<String>,
     ) {
-        let stats = &mut self.own_state().store.stats;
+        let stats = self.bookkeeping().stats;
         stats.schema_warning = encoding;
         stats.schema_index_warning = indexes;
         stats.schema_global_warning = global_context;

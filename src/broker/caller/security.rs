@@ -136,13 +136,9 @@ impl<F: Fs> Caller<'_, F> {
             return Duration::ZERO;
         };
         let (connection, now) = (self.connection(), self.now().mono);
-        let wait = self
-            .own_state()
-            .security
-            .meters
-            .wait(quota, connection, now);
+        let wait = self.bookkeeping().meters.wait(quota, connection, now);
         if !wait.is_zero() {
-            self.wake_after(wait);
+            self.own_connection().wake_after(wait);
         }
         wait
     }
@@ -155,25 +151,16 @@ impl<F: Fs> Caller<'_, F> {
             return Duration::ZERO;
         };
         let debt = self
-            .own_state()
-            .security
+            .bookkeeping()
             .meters
             .record(quota, connection, bytes, now);
         if !debt.is_zero() {
-            let client = self.client_key();
-            self.own_state().observations.note_throttle(
-                direction,
-                client,
-                now.saturating_add(debt),
-            );
+            let client = self.identity().client_key();
+            self.observer()
+                .observations
+                .note_throttle(direction, client, now.saturating_add(debt));
         }
         debt
-    }
-
-    /// Wakes the paused session after that time.
-    pub(crate) fn wake_after(&mut self, pause: Duration) {
-        let (connection, until) = (self.connection(), self.now().mono.saturating_add(pause));
-        self.own_state().security.pauses.set(connection, until);
     }
 }
 

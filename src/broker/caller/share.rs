@@ -72,7 +72,7 @@ impl<F: Fs> Caller<'_, F> {
                 let jobs = broker.coordinator().try_take(reader, &take, None, now);
                 broker.store.counted(jobs)
             });
-        jobs.inspect_err(|_| self.stop())
+        jobs.inspect_err(|_| self.own_connection().stop())
     }
 
     /// Checks the permissions of the connection's waiting TAKE again.
@@ -101,7 +101,7 @@ impl<F: Fs> Caller<'_, F> {
         let queues: BTreeSet<_> = found
             .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
             .collect_tree();
-        for (group, topic) in queues {
+        for (group, topic) in &queues {
             for resource in [Group(group.as_bytes()), Topic(topic.as_bytes())] {
                 // The usual message would reveal a name that the request does not contain.
                 self.authorize(Read, resource).map_err(|error| {
@@ -111,13 +111,25 @@ impl<F: Fs> Caller<'_, F> {
                     )
                 })?;
             }
-            self.authorize_change(Read, Topic(topic.as_bytes()))?;
         }
-        let (mono, broker) = (self.now().mono, self.own_state());
-        let ticket = broker
-            .coordinator()
-            .acknowledge_receipts(receipts, ack, mono);
-        broker.store.counted(ticket)
+        let mono = self.now().mono;
+        let ticket = match queues.first() {
+            Some((_, topic)) => self
+                .authorize_change(Read, Topic(topic.as_bytes()))?
+                .coordinator()
+                .acknowledge_receipts(receipts, ack, mono),
+            None => self.refuse_receipts(receipts),
+        };
+        ticket.inspect_err(|_| self.count_error())
+    }
+
+    /// The result for receipts of which none holds a job, so that no permission applies.
+    fn refuse_receipts(&self, receipts: &[Receipt]) -> Result<Ticket, RequestError> {
+        self.general().store.check_state_logs()?;
+        for &receipt in receipts {
+            self.general().groups.find_receipt(receipt)?;
+        }
+        Ok(Ticket::done(false))
     }
 
     /// `None` if the group or topic is hidden, or the group is no share group that has started in the partition.
@@ -188,7 +200,7 @@ impl<F: Fs> Caller<'_, F> {
         self.general().store.state_error().cloned().map(Into::into)
     }
 
-    /// `None` if the connection waits; it calls this again when it is woken, or [`Self::stop`] after an error.
+    /// `None` if the connection waits; it calls this again when it is woken, or stops the wait after an error.
     pub(crate) fn share_fetch(
         &mut self,
         key: &SessionKey,

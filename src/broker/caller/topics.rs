@@ -105,7 +105,11 @@ impl<F: Fs> Caller<'_, F> {
         let allowed =
             trims.filter(|(target, _)| self.authorize_change(Delete, Topic(target.topic)).is_ok());
         let allowed: Vec<_> = allowed.collect();
-        self.general().store.checkpoint_trims(&allowed);
+        if let Some((first, _)) = allowed.first()
+            && let Ok(broker) = self.authorize_change(Delete, Topic(first.topic))
+        {
+            broker.store.checkpoint_trims(&allowed);
+        }
     }
 
     pub(crate) fn check_create(

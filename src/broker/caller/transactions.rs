@@ -1,13 +1,14 @@
 //! Transactions and isolation levels.
 
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use super::Caller;
 use super::audit::object;
 use crate::api::word::group_name;
 use crate::api::{
-    CommittedOffset, Membership, OffsetSpec, PartitionKey, Payload, ProducerDescription,
-    RequestError, Run, Target, TxnDescription, TxnProducer,
+    CommittedOffset, ConnectionId, Membership, Now, OffsetSpec, PartitionKey, Payload,
+    ProducerDescription, RequestError, Run, Target, TxnDescription, TxnProducer,
 };
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
@@ -46,6 +47,17 @@ impl<F: Fs> Caller<'_, F> {
             self.audit_if_aborted(id);
         }
         producer
+    }
+
+    /// Whether the flush stored all changes of a transactional id. The markers of its decision may
+    /// still follow.
+    pub(crate) fn is_txn_settled(&self, id: &str) -> bool {
+        self.is_txn_completing(id) || self.general().transactions.check_settled(id).is_ok()
+    }
+
+    /// Whether a request for a transactional id must wait for the flush.
+    pub(crate) fn is_txn_completing(&self, id: &str) -> bool {
+        self.general().transactions.is_completing(id)
     }
 
     /// Follows a request for an id whose transaction was open.
@@ -146,28 +158,41 @@ impl<F: Fs> Caller<'_, F> {
     }
 }
 
+impl<F: Fs> Broker<F> {
+    /// `TXN BEGIN`. The diagnosis shows the client's address if the transaction blocks a consumer.
+    pub(super) fn begin_text_transaction(
+        &mut self,
+        (connection, address): (ConnectionId, Option<IpAddr>),
+        id: Option<&str>,
+        timeout_ms: Option<i64>,
+        now: Now,
+    ) -> Result<bool, RequestError> {
+        let has_begun = self
+            .coordinator()
+            .begin_transaction(connection, id, timeout_ms, now)?;
+        if let Ok((id, _)) = self.transactions.of_connection(connection) {
+            self.transactions.note_address(&id, address);
+        }
+        Ok(has_begun)
+    }
+}
+
 /// The transaction of a text connection.
 impl<F: Fs> Caller<'_, F> {
-    /// Returns false if the request must be repeated after the flush. Without an id it needs no permission: each write does.
+    /// Returns false if the request must be repeated after the flush.
     pub(crate) fn begin_transaction(
         &mut self,
         id: Option<&str>,
         timeout_ms: Option<i64>,
     ) -> Result<bool, RequestError> {
-        let (connection, now) = (self.connection(), self.now());
-        let address = self.identity().address;
-        let broker = match id {
-            Some(id) => self.authorize_txn(id)?,
-            None => self.own_state(),
+        let Some(id) = id else {
+            return self.own_connection().begin_transaction(timeout_ms);
         };
-        let open = id.filter(|id| broker.transactions.is_ongoing(id));
-        let has_begun = broker
-            .coordinator()
-            .begin_transaction(connection, id, timeout_ms, now)?;
-        if let Ok((id, _)) = broker.transactions.of_connection(connection) {
-            broker.transactions.note_address(&id, address);
-        }
-        if let Some(id) = open {
+        let (client, now) = ((self.connection(), self.identity().address), self.now());
+        let broker = self.authorize_txn(id)?;
+        let was_open = broker.transactions.is_ongoing(id);
+        let has_begun = broker.begin_text_transaction(client, Some(id), timeout_ms, now)?;
+        if was_open {
             self.audit_if_aborted(id);
         }
         Ok(has_begun)
@@ -203,16 +228,9 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// The id of the connection's open transaction, or why it has none.
-    pub(crate) fn own_transaction(&mut self) -> Result<Rc<str>, RequestError> {
+    pub(crate) fn own_transaction(&self) -> Result<Rc<str>, RequestError> {
         let connection = self.connection();
-        Ok(self.own_state().transactions.of_connection(connection)?.0)
-    }
-
-    pub(crate) fn fail_transaction(&mut self, why: &str) {
-        let (connection, now) = (self.connection(), self.now());
-        self.own_state()
-            .transactions
-            .fail_text(connection, why, now);
+        Ok(self.general().transactions.of_connection(connection)?.0)
     }
 
     /// Aborts the connection's transaction if the caller may no longer use its id.
@@ -220,15 +238,8 @@ impl<F: Fs> Caller<'_, F> {
         if let Some(id) = self.general().transactions.chosen_id(self.connection())
             && let Err(error) = self.check(Write, TransactionalId(id.as_bytes()))
         {
-            self.fail_transaction(&error.message);
+            self.own_connection().fail_transaction(&error.message);
         }
-    }
-
-    pub(crate) fn end_transaction(&mut self, outcome: TxnOutcome) -> Result<Rc<str>, RequestError> {
-        let (connection, now) = (self.connection(), self.now());
-        self.own_state()
-            .transactions
-            .end_text(connection, outcome, now)
     }
 }
 

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::Break;
 
 use super::Caller;
-use crate::auth::Resource::Topic;
+use crate::api::RequestError;
+use crate::auth::Operation::Describe;
+use crate::auth::Resource::{Cluster, Topic};
 use crate::broker::diagnosis::topic::Access;
 use crate::broker::registry::check_name;
 use crate::broker::{Concern, Inspection, Rank};
@@ -36,12 +38,15 @@ fn is_problem(concern: &Concern) -> bool {
 }
 
 impl<F: Fs> Caller<'_, F> {
-    /// The rank, cause and topic of each. The topic may be empty. The caller must have checked
-    /// `describe` on the cluster.
+    /// The rank, cause and topic of each. The topic may be empty. A caller without `describe` on
+    /// the cluster gets none.
     pub(crate) fn problems(&self) -> BTreeSet<(Rank, &'static str, String)> {
-        let refusals = self.general().recent_refusals(self.now());
+        let Some(broker) = self.if_visible(Cluster) else {
+            return BTreeSet::new();
+        };
+        let refusals = broker.recent_refusals(self.now());
         let refused: Vec<_> = refusals.filter_map(|it| self.refusal_concern(it)).collect();
-        let of_topics = self.general().topic_watch.found.values().flatten();
+        let of_topics = broker.topic_watch.found.values().flatten();
         let mut problems = BTreeSet::new();
         for it in of_topics.chain(&refused) {
             if is_problem(it) && it.topic.iter().all(|name| self.sees_topic(name)) {
@@ -57,8 +62,8 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// Inspects the next active topics.
-    pub(crate) fn watch_topics(&mut self) {
-        let mut watch = std::mem::take(&mut self.own_state().topic_watch);
+    pub(crate) fn watch_topics(&mut self) -> Result<(), RequestError> {
+        let mut watch = std::mem::take(&mut self.authorize(Describe, Cluster)?.topic_watch);
         let (budget, now) = (Budget::new(work::PHASE / 2), self.now());
         if watch.pending.is_empty() && watch.inspection.is_none() {
             watch
@@ -77,7 +82,8 @@ impl<F: Fs> Caller<'_, F> {
                 )
             });
             let Some(mut next) = next else { break };
-            if let Ok(Some(_)) = self.own_state().scan_topic(&mut next, ACCESS, budget, now) {
+            let broker = self.authorize(Describe, Cluster)?;
+            if let Ok(Some(_)) = broker.scan_topic(&mut next, ACCESS, budget, now) {
                 watch.inspection = Some(next);
                 break;
             }
@@ -90,6 +96,7 @@ impl<F: Fs> Caller<'_, F> {
             };
             watch.found.insert(next.topic, found);
         }
-        self.own_state().topic_watch = watch;
+        self.authorize(Describe, Cluster)?.topic_watch = watch;
+        Ok(())
     }
 }

@@ -269,14 +269,9 @@ impl<F: Fs> Broker<F> {
 
     /// The topics in which a group has consumers or committed offsets, in order.
     pub fn topics_of_group(&self, group: &[u8]) -> impl Iterator<Item = &str> {
-        let mut topics = self.groups.topics_of(group);
-        let assigned = self
-            .groups
-            .group_view(group)
+        self.groups
+            .used_topics(group, &self.store.topics)
             .into_iter()
-            .flat_map(|view| view.topics());
-        topics.extend(assigned.filter(|topic| self.store.topics.find(topic.as_bytes()).is_some()));
-        topics.into_iter()
     }
 
     /// A group.

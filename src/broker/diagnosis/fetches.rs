@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::evidence::{Evidence, RECENT};
 use super::facts::{Facts, Fetch};
 use super::positions::{POSITIONS_MAX, Position, Start};
-use super::{insert_bounded, is_within};
+use super::{Observations, Observer, insert_bounded, is_within};
 use crate::api::{ConnectionId, FetchPart, PartitionKey};
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::{Broker, FetchOptions};
@@ -48,17 +48,18 @@ struct Candidate<'a> {
     fit: Fit,
 }
 
-impl<F: Fs> Broker<F> {
+impl Observations {
     /// Notes that a consumer has asked for its assignment or its committed offsets.
     pub(in crate::broker) fn expect_fetch(&mut self, group: &[u8], client: u64, now: Duration) {
-        let all = &mut self.observations;
-        if let Some((group, evidence)) = all.groups.get_key_value(group)
+        if let Some((group, evidence)) = self.groups.get_key_value(group)
             && evidence.has_client(client)
         {
-            insert_bounded(&mut all.starting, (client, Rc::clone(group)), now);
+            insert_bounded(&mut self.starting, (client, Rc::clone(group)), now);
         }
     }
+}
 
+impl<F: Fs> Observer<'_, F> {
     /// Notes a fetch with partitions that are new to its session. Returns the group that it belongs to, if one expected it.
     pub(in crate::broker) fn note_new_partitions<'p>(
         &mut self,
@@ -89,7 +90,9 @@ impl<F: Fs> Broker<F> {
             .filter(|(_, since)| is_within(Some(**since), RECENT, now))
             .map(|((_, group), since)| {
                 let ids = self
-                    .topics_of_group(group)
+                    .groups
+                    .used_topics(group, &self.store.topics)
+                    .into_iter()
                     .filter_map(|name| self.store.topic_uuid(name.as_bytes()));
                 (Rc::clone(group), *since, ids.collect_tree())
             })
@@ -174,7 +177,7 @@ impl<F: Fs> Broker<F> {
                 other.group != group && other.fit <= best.fit && overlaps
             }),
         };
-        let all = &mut self.observations;
+        let all = &mut *self.observations;
         all.readers.insert(fetch.connection, Rc::clone(group));
         let evidence = all.groups.get_mut(group)?;
         evidence.positions.note_topic(&part.topic, id);
@@ -184,7 +187,9 @@ impl<F: Fs> Broker<F> {
         }
         Some(Rc::clone(group))
     }
+}
 
+impl<F: Fs> Broker<F> {
     /// The group's latest fetch of a partition. `may_guess` accepts any connection of its clients once the known one has closed.
     pub(super) fn last_fetch(
         &self,

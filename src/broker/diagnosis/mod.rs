@@ -45,8 +45,10 @@ use crate::api::units::span;
 use crate::api::{ConnectionId, GroupState};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
+use crate::broker::groups::Groups;
 use crate::broker::groups::events::{LeaveReason, MemberEvent};
 use crate::broker::hash::hash;
+use crate::broker::store::Store;
 use crate::broker::{Broker, Refusal};
 use crate::fs::Fs;
 use crate::work::{self, Budget};
@@ -181,7 +183,14 @@ impl Observations {
     }
 }
 
-impl<F: Fs> Broker<F> {
+/// Records what clients do, including their denied requests. It can change only the evidence.
+pub(super) struct Observer<'a, F: Fs> {
+    pub(super) observations: &'a mut Observations,
+    pub(super) groups: &'a Groups,
+    pub(super) store: &'a Store<F>,
+}
+
+impl<F: Fs> Observer<'_, F> {
     /// Notes a consumer's request. `refused` is a permission that it lacks, on a topic or else on the group.
     pub(super) fn note_request(
         &mut self,
@@ -195,8 +204,8 @@ impl<F: Fs> Broker<F> {
         self.observations.lookups.note_use(group, client.key);
         if !self.observations.groups.contains_key(group) {
             let is_new = self.groups.group_summary(group).state == GroupState::Dead;
-            let is_startup = is_within(Some(self.started().mono), FIRST_PATIENCE, now);
-            let all = &mut self.observations;
+            let is_startup = is_within(Some(self.store.stats.started.mono), FIRST_PATIENCE, now);
+            let all = &mut *self.observations;
             if all.groups.len() >= GROUPS_MAX
                 || is_outsider && all.refused_groups >= REFUSED_GROUPS_MAX
             {
@@ -229,7 +238,9 @@ impl<F: Fs> Broker<F> {
             evidence.note_request(client, activity, now);
         }
     }
+}
 
+impl<F: Fs> Broker<F> {
     pub(super) fn note_committed_offset(
         &mut self,
         group: &[u8],

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::{Groups, check_name, names_from};
 use crate::api::{GroupKind, GroupMember, GroupState, GroupSummary, RequestError, quoted};
+use crate::broker::registry::Topics;
 use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
 
@@ -253,6 +254,18 @@ impl Groups {
         } else {
             Ok(())
         }
+    }
+
+    /// The topics in which a group has consumers or committed offsets, and the existing topics that
+    /// its members are assigned.
+    pub(in crate::broker) fn used_topics(&self, group: &[u8], existing: &Topics) -> BTreeSet<&str> {
+        let mut topics = self.topics_of(group);
+        let assigned = self
+            .group_view(group)
+            .into_iter()
+            .flat_map(|view| view.topics());
+        topics.extend(assigned.filter(|topic| existing.find(topic.as_bytes()).is_some()));
+        topics
     }
 }
 

@@ -105,7 +105,7 @@ impl<F: Fs> Pending<F, Client> for Asked {
         let Some(body) = self.answer(&mut context.caller).transpose() else {
             return Step::Continue(self, Event::Wakeup);
         };
-        context.caller.stop();
+        context.caller.own_connection().stop();
         context.respond(body)
     }
 

@@ -210,7 +210,7 @@ impl Runner {
             .last()
             .and_then(|ticket| registry.poll(ticket, caller))
         {
-            caller.wake_after(pause);
+            caller.own_connection().wake_after(pause);
             return Err(Unfinished::Waits(Event::Unpause));
         }
         if !registry

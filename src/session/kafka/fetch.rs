@@ -87,7 +87,7 @@ pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_,
 /// Gives a client above its quota an empty response at once, which also ends its fetch session. Its next request waits.
 pub(super) fn throttle<F: Fs>(wait: Duration, context: &mut Context<'_, F>) -> Step<F> {
     context.client.fetch_session = None;
-    context.caller.close_fetch_session();
+    context.caller.own_connection().close_fetch_session();
     context.answer(&FetchResponse {
         throttle_time_ms: throttle_time_ms(wait),
         ..FetchResponse::default()
@@ -116,13 +116,13 @@ fn take_session<F: Fs>(
     if matches!(request.session_epoch, -1 | 0) {
         let mut session = Box::new(FetchSession::new(uses_topic_ids, partitions));
         session.is_kept = partitions > 0 && fits(0);
-        session.client = context.caller.client_key();
+        session.client = context.caller.identity().client_key();
         if request.session_epoch == 0 && session.is_kept {
             session.id = successor(context.shared.kafka.last_fetch_session);
             context.shared.kafka.last_fetch_session = session.id;
         }
         *kept = None;
-        context.caller.close_fetch_session();
+        context.caller.own_connection().close_fetch_session();
         return Ok(session);
     }
     let not_found = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
@@ -143,12 +143,13 @@ fn take_session<F: Fs>(
 /// A waiting Fetch is its session, which then returns to the client: waiting allocates nothing.
 impl<F: Fs> Pending<F, Client> for FetchSession {
     fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        self.finish(context.caller.poll_fetch(&context.client.quota_id), context)
+        let fetch = context.caller.own_fetch(&context.client.quota_id);
+        self.finish(fetch.poll_fetch(), context)
     }
 
     /// The response follows in this turn, with an error for each partition that is no longer allowed.
     fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
-        caller.expire_wait();
+        caller.own_connection().expire_wait();
         Ok(())
     }
 }
@@ -170,7 +171,7 @@ impl FetchSession {
         };
         if self.entries.is_empty() {
             (self.id, self.is_kept) = (0, false);
-            context.caller.close_fetch_session();
+            context.caller.own_connection().close_fetch_session();
         }
         let results = self.select(results, &context.caller);
         self.note_response(&results, context);

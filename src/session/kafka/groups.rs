@@ -281,7 +281,7 @@ fn note_group(group: &str) {
 
 impl<F: Fs> Pending<F, Client> for MemberRequest {
     fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        self.respond(&Ok(context.caller.poll_member()), context)
+        self.respond(&Ok(context.caller.own_connection().poll_member()), context)
     }
 
     fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {

@@ -107,7 +107,7 @@ impl<F: Fs> Pending<F, Client> for Making<F> {
         let (caller, budget) = (&mut context.caller, context.work);
         while let Some(wanted) = self.wanted.get(self.results.len()) {
             let result = if self.awaits_topic {
-                match caller.resume() {
+                match caller.own_read().resume() {
                     Resumed::Reply(Answer::Error(error)) => {
                         Some(Err(as_partitions_error(error.into())))
                     }

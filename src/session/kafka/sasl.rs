@@ -143,7 +143,7 @@ fn authenticate<F: Fs>(message: &[u8], is_bare: bool, context: &mut Context<'_, 
 }
 
 fn close_later<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
-    context.caller.wake_after(CLOSE_DELAY);
+    context.caller.own_connection().wake_after(CLOSE_DELAY);
     Step::after(Event::Unpause, |_| Step::Close)
 }
 

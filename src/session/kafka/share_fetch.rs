@@ -121,13 +121,13 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
                 }
             }
             // It reads in this turn, but within the budget of waiting readers.
-            context.caller.wake_self();
+            context.caller.own_connection().wake_self();
             return Step::Continue(self, Event::Wakeup);
         }
         if !self.try_fetch(&mut context.caller, &context.client.quota_id) {
             return Step::Continue(self, Event::Wakeup);
         }
-        context.caller.stop();
+        context.caller.own_connection().stop();
         if self.fetch.is_some() {
             let bytes = self.partitions.values().map(PartitionResult::bytes).sum();
             context.client.link.note_response(
@@ -149,7 +149,7 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
     }
 
     fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
-        caller.expire_wait();
+        caller.own_connection().expire_wait();
         Ok(())
     }
 }
@@ -171,7 +171,7 @@ impl PendingShare {
 
     /// A member keeps its id when it reconnects.
     fn request_key<F: Fs>(&self, caller: &Caller<'_, F>) -> RequestKey {
-        RequestKey::new((caller.client_key(), &self.key))
+        RequestKey::new((caller.identity().client_key(), &self.key))
     }
 
     fn check_ids<F: Fs>(&self, caller: &Caller<'_, F>) -> Result<(), RequestError> {

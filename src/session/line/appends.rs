@@ -145,7 +145,8 @@ fn respond<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
                 if client.in_transaction
                     && run.first_offset + i64::from(run.count) > verdict.good_below
                 {
-                    caller.fail_transaction("a write could not be stored");
+                    let connection = caller.own_connection();
+                    connection.fail_transaction("a write could not be stored");
                 }
             }
             Unflushed::Refused(error) | Unflushed::Commit(Err(error)) => {

@@ -424,7 +424,8 @@ fn ask<F: Fs>(
         .caller
         .set_isolation(context.client.codec.isolation());
     if matches!(request, Request::Consume(_)) {
-        context.caller.set_token(context.client.codec.token());
+        let token = context.client.codec.token();
+        context.caller.own_connection().set_token(token);
     }
     context.caller.note_text_read(request);
     let start = matches!(request, Request::Explain(..)).then(|| stopwatch(context.clock));

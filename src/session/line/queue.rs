@@ -52,7 +52,8 @@ pub(super) fn acknowledge<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let ticket = if context.client.in_transaction && ack == Ack::Accept {
-        context.caller.fail_transaction("it contained an ACCEPT");
+        let connection = context.caller.own_connection();
+        connection.fail_transaction("it contained an ACCEPT");
         Err(invalid_request(
             "ACCEPT cannot be part of a transaction, which is now aborted; send it after TXN COMMIT",
         ))

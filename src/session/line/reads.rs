@@ -135,7 +135,7 @@ impl Parked {
 impl<F: Fs> Pending<F, Client> for Parked {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
         let response = loop {
-            match context.caller.resume() {
+            match context.caller.own_read().resume() {
                 Resumed::Reply(response) | Resumed::Ended(response) => break response,
                 Resumed::Event(TailEvent::Records { partition, records }) => {
                     self.add_part(partition, &records, context.client);

@@ -100,16 +100,18 @@ pub(super) fn push<F: Fs>(is_behind: bool, context: &mut Context<'_, F>) -> Step
     caller.set_isolation(codec.isolation());
     let lines = &mut context.shared.tail_lines;
     let place = codec.tail_form().and_then(|form| {
-        let (key, partition, offset) = caller.tail_position()?;
+        let (key, partition, offset) = caller.own_read().tail_position()?;
         Some(((key, offset, form), partition))
     });
     if let Some((bytes, end)) = place.and_then(|(key, _)| lines.encoded.get(&key))
-        && caller.skip_tail(end.partition, end.next_offset, end.payload_bytes, bytes)
+        && caller
+            .own_read()
+            .skip_tail(end.partition, end.next_offset, end.payload_bytes, bytes)
     {
         out.push_shared(Rc::clone(bytes));
         return Step::Retry(Event::NextTurn);
     }
-    match (caller.resume(), place) {
+    match (caller.own_read().resume(), place) {
         (Resumed::Waiting, _) => return Step::Retry(Event::Wakeup),
         (Resumed::Reply(response) | Resumed::Ended(response), _) => {
             return context.respond(&response);

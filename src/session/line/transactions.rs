@@ -32,12 +32,14 @@ pub(super) fn execute<F: Fs>(
                 return Ok(Step::Retry(Event::Flush));
             }
             client.in_transaction = true;
-            begun.inspect_err(|_| caller.fail_transaction("a TXN BEGIN was refused"))?;
+            let connection = caller.own_connection();
+            begun.inspect_err(|_| connection.fail_transaction("a TXN BEGIN was refused"))?;
             context.respond(&Response::Done)
         }
         TxnRequest::Commit => {
             client.in_transaction = false;
-            respond_after(caller.end_transaction(TxnOutcome::Commit)?, UNKNOWN)
+            let connection = caller.own_connection();
+            respond_after(connection.end_transaction(TxnOutcome::Commit)?, UNKNOWN)
         }
         TxnRequest::Abort { id: Some(id) } if caller.own_transaction().as_deref() != Ok(id) => {
             caller.abort_transaction(id)?;
@@ -46,7 +48,7 @@ pub(super) fn execute<F: Fs>(
         TxnRequest::Abort { .. } => {
             client.in_transaction = false;
             // It is aborted even if no marker can be written.
-            let id = caller.end_transaction(TxnOutcome::Abort);
+            let id = caller.own_connection().end_transaction(TxnOutcome::Abort);
             respond_after(id.unwrap_or_default(), "OK")
         }
         TxnRequest::List => {
@@ -77,7 +79,8 @@ pub(super) fn intercept<F: Fs>(
         } => caller
             .commit_in_transaction(group, target, offset)
             .inspect_err(|error| {
-                caller.fail_transaction(&format!("a COMMIT was refused: {error}"));
+                let why = format!("a COMMIT was refused: {error}");
+                caller.own_connection().fail_transaction(&why);
             }),
         Request::Tail(_) | Request::Consume(_) => Err(invalid_request(
             "TAIL and CONSUME are not possible in a transaction; use READ, or another connection",
@@ -91,7 +94,8 @@ pub(super) fn abort_for_write<F: Fs>(
     error: &RequestError,
     caller: &mut Caller<'_, F>,
 ) -> RequestError {
-    caller.fail_transaction(&format!("a write was refused: {error}"));
+    let why = format!("a write was refused: {error}");
+    caller.own_connection().fail_transaction(&why);
     caller
         .own_transaction()
         .err()
@@ -104,6 +108,7 @@ pub(super) fn abort_for_bad_line<F: Fs>(line: &[u8], context: &mut Context<'_, F
         client.in_transaction = true;
         context
             .caller
+            .own_connection()
             .fail_transaction("one of its lines was invalid");
     }
 }

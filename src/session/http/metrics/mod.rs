@@ -70,7 +70,7 @@ pub(super) fn scrape<F: Fs>(context: &mut Context<'_, F>) -> Started<F> {
         Ok(Response::Stats(stats)) => stats.into_iter().collect(),
         Ok(_) | Err(_) => HashMap::new(),
     };
-    caller.watch_topics();
+    caller.watch_topics()?;
     let mut scrape = Scrape::with(limits, &stats, caller);
     Ok(
         context.in_pieces(CONTENT_TYPE, Vec::new(), move |caller, piece| {

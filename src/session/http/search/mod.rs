@@ -72,7 +72,7 @@ struct LongPoll(Rc<Query>);
 
 impl<F: Fs> Pending<F, Client> for LongPoll {
     fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        context.caller.stop();
+        context.caller.own_connection().stop();
         match self.0.plan(&mut context.caller) {
             Ok(plan) => Search::start(self.0, plan, &context.caller),
             Err(fault) => context.respond(Err(fault)),

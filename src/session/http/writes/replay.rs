@@ -96,7 +96,8 @@ impl<F: Fs> Pending<F, Client> for Replaying {
 /// An error aborts the transaction and ends the request.
 fn or_abort<F: Fs>(step: Started<F>, context: &mut Context<'_, F>) -> Step<F> {
     step.unwrap_or_else(|fault| {
-        drop(context.caller.end_transaction(TxnOutcome::Abort));
+        let connection = context.caller.own_connection();
+        drop(connection.end_transaction(TxnOutcome::Abort));
         context.respond(Err(fault))
     })
 }
@@ -195,7 +196,7 @@ impl Replaying {
             Ok(runs) => runs,
             Err(fault) => {
                 self.0.on_refused(fault);
-                let id = caller.end_transaction(TxnOutcome::Abort)?;
+                let id = caller.own_connection().end_transaction(TxnOutcome::Abort)?;
                 return Ok(Step::after_transaction(id, |_, _| {
                     Step::Continue(self, Event::NextTurn)
                 }));
@@ -215,7 +216,8 @@ impl Replaying {
     }
 
     fn commit<F: Fs>(mut self: Box<Self>, offset: i64, context: &mut Context<'_, F>) -> Started<F> {
-        let id = context.caller.end_transaction(TxnOutcome::Commit)?;
+        let connection = context.caller.own_connection();
+        let id = connection.end_transaction(TxnOutcome::Commit)?;
         Ok(Step::after_transaction(id, move |is_stored, context| {
             if !is_stored {
                 return or_abort(Err(unknown_outcome()), context);

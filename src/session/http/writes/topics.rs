@@ -113,13 +113,13 @@ fn change<F: Fs>(
     for request in requests {
         is_parked = matches!(context.caller.handle(request)?, Outcome::Parked);
     }
-    Ok(context.in_steps(
-        move |context| match is_parked.then(|| context.caller.resume()) {
+    Ok(context.in_steps(move |context| {
+        match is_parked.then(|| context.caller.own_read().resume()) {
             Some(Resumed::Reply(Response::Error(error))) => Err(error.into()),
             Some(Resumed::Waiting) => Ok(Continue(Event::Wakeup)),
             _ => Ok(Break(object(|_| {}))),
-        },
-    ))
+        }
+    }))
 }
 
 pub(super) fn append<F: Fs>(
