@@ -150,13 +150,13 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(super) fn group_object(&self, group: &[u8]) -> String {
-        let is_queue = self.general().groups.as_share(group).is_some();
+        let is_queue = self.all_groups().as_share(group).is_some();
         object(if is_queue { "queue" } else { "group" }, group)
     }
 
     fn topic_deletion_line(&self, name: &[u8]) -> String {
         let mut words = vec![object("topic", name)];
-        if let Some(topic) = self.general().store.topics.named(name) {
+        if let Some(topic) = self.all_topics().named(name) {
             words.push(format!("partitions={}", topic.partition_count()));
             words.extend(
                 topic
@@ -170,7 +170,7 @@ impl<F: Fs> Caller<'_, F> {
 
     fn group_deletion_line(&self, group: &[u8]) -> String {
         let line = format!("deleted {}", self.group_object(group));
-        let groups = &self.general().groups;
+        let groups = self.all_groups();
         if let Some(queue) = groups.as_share(group) {
             return line + &self.queue_positions(queue, groups.shares.topics(queue));
         }
@@ -184,7 +184,7 @@ impl<F: Fs> Caller<'_, F> {
         queue: &str,
         topics: impl IntoIterator<Item = &'t str>,
     ) -> String {
-        let shares = &self.general().groups.shares;
+        let shares = &self.all_groups().shares;
         positions(topics.into_iter().flat_map(|topic| {
             let partitions = shares.in_topic(queue, topic).iter();
             partitions.filter_map(move |(&number, &id)| Some((topic, number, shares.start(id)?)))
@@ -212,7 +212,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Whether a group has had members, and has none now. Kafka's tools reset it with a commit.
     pub(super) fn is_stopped_group(&self, group: &[u8]) -> bool {
-        let groups = &self.general().groups;
+        let groups = self.all_groups();
         groups.live_kind(group).is_none() && groups.group_view(group).is_some()
     }
 
@@ -233,7 +233,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Describes the deletions of groups and offsets that are about to be stored.
     pub(super) fn deletion_lines(&self) -> Vec<String> {
-        let groups = &self.general().groups;
+        let groups = self.all_groups();
         let whole = &groups.deletions.groups;
         let mut lines = Vec::new();
         for group in whole {

@@ -33,7 +33,7 @@ impl<F: Fs> Caller<'_, F> {
             .ok()
             .filter(|_| activity == Activity::Acquire);
         let dead_letters =
-            queue.and_then(|queue| self.general().groups.configs.dead_letter_topic(queue));
+            queue.and_then(|queue| self.all_groups().configs.dead_letter_topic(queue));
         let denied = |operation, topic: &[u8]| {
             let is_denied = topic.len() <= NAME_BYTES_MAX && !self.may(operation, Topic(topic));
             is_denied.then(|| (operation, Some(topic.into())))

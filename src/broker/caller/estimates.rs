@@ -9,7 +9,7 @@ use crate::fs::Fs;
 
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn has_many_groups(&self) -> bool {
-        self.general().groups.is_large()
+        self.all_groups().is_large()
     }
 
     /// `None` if the count could include groups that the caller may not see.

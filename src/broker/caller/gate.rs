@@ -6,6 +6,7 @@
 //! | `authorize`, `authorize_change`, `if_allowed` | a permission | the broker, for writing |
 //! | `view`, `if_visible`, `visible` | a permission | the broker, for reading |
 //! | `own_connection`, `own_read`, `observer`, `after_rollback`, `bookkeeping` | none | a narrow view, for writing |
+//! | `policy_in_force`, `all_topics`, `all_groups`, `all_transactions` | none | one part, for reading |
 //! | `general` | none | the broker, for reading |
 //!
 //! Three operations at the end of this file are open to clients without any permission.
@@ -19,11 +20,14 @@ use crate::auth::quota::Meters;
 use crate::auth::{Operation, Policy, Resource};
 use crate::broker::diagnosis::Observer;
 use crate::broker::faults::Delay;
+use crate::broker::groups::Groups;
 use crate::broker::read::reader::{Reader, ResponseMemory};
 use crate::broker::refusals::Refusals;
+use crate::broker::registry::Topics;
 use crate::broker::security::logins::Logins;
 use crate::broker::security::passwords::Passwords;
 use crate::broker::stats::Stats;
+use crate::broker::transactions::Transactions;
 use crate::broker::{Broker, Outcome};
 use crate::fs::Fs;
 use crate::record::Isolation;
@@ -258,6 +262,26 @@ impl<F: Fs> Caller<'_, F> {
             delays: &mut broker.faults.delays,
             stats: &mut broker.store.stats,
         }
+    }
+
+    /// For deciding on the caller's own requests. A response needs [`Self::policy`].
+    pub(super) fn policy_in_force(&self) -> &Policy {
+        &self.broker.security.policy
+    }
+
+    /// Includes hidden topics, which the operation must not reveal.
+    pub(super) fn all_topics(&self) -> &Topics {
+        &self.broker.store.topics
+    }
+
+    /// Includes hidden groups, which the operation must not reveal.
+    pub(super) fn all_groups(&self) -> &Groups {
+        &self.broker.groups
+    }
+
+    /// Includes hidden transactional ids, which the operation must not reveal.
+    pub(super) fn all_transactions(&self) -> &Transactions {
+        &self.broker.transactions
     }
 
     /// For facts that name no topic, group or transaction, or that the operation filters itself.

@@ -49,7 +49,7 @@ impl<F: Fs> Caller<'_, F> {
         self.observe_join(join);
         let viewer = self.viewer();
         let mut hidden = BTreeSet::new();
-        if viewer.is_some() && self.general().groups.heartbeat.has_members(join.group) {
+        if viewer.is_some() && self.all_groups().heartbeat.has_members(join.group) {
             hidden = self.hidden_topics();
         }
         let joined = self
@@ -259,7 +259,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Includes hidden groups.
     pub(crate) fn group_count(&self) -> usize {
-        self.general().groups.group_count()
+        self.all_groups().group_count()
     }
 
     pub(crate) fn group_summary(&self, group: &[u8]) -> Result<GroupSummary<'_>, RequestError> {
@@ -352,7 +352,7 @@ impl<F: Fs> Caller<'_, F> {
         &'s self,
         group: &'s [u8],
     ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
-        let (groups, lists_all) = (&self.general().groups, self.may(Describe, Cluster));
+        let (groups, lists_all) = (self.all_groups(), self.may(Describe, Cluster));
         groups
             .group_ids(group)
             .filter(move |id| lists_all || self.sees(Group(id)))
@@ -364,7 +364,7 @@ impl<F: Fs> Caller<'_, F> {
         group: &'s [u8],
     ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
         self.visible_groups(group)
-            .map(|id| (id, self.general().groups.group_summary(id)))
+            .map(|id| (id, self.all_groups().group_summary(id)))
     }
 
     fn visible_groups<'s>(&'s self, first: &'s [u8]) -> impl Iterator<Item = &'s [u8]> {
@@ -410,7 +410,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     fn hidden_topics(&self) -> BTreeSet<String> {
-        let names = self.general().store.topics.iter().map(|topic| &topic.name);
+        let names = self.all_topics().iter().map(|topic| &topic.name);
         names
             .filter(|name| !self.sees_topic(name))
             .map(|name| String::from(&**name))
@@ -521,7 +521,7 @@ impl<F: Fs> Caller<'_, F> {
             }
         }
         let identity = self.identity();
-        let is_restricted = self.general().is_protected() && identity.principal != Principal::Owner;
+        let is_restricted = self.is_protected() && identity.principal != Principal::Owner;
         let peer = identity.principal.peer(None);
         let subject = peer.subject.map(|subject| format!("\n{subject}"));
         let user = is_restricted.then(|| {
@@ -532,12 +532,12 @@ impl<F: Fs> Caller<'_, F> {
                 subject.unwrap_or_default()
             )
         });
-        let before = values_of(self.general().groups.configs.settings(group));
+        let before = values_of(self.all_groups().configs.settings(group));
         self.authorize_change(AlterConfigs, Group(group.as_bytes()))?
             .coordinator()
             .alter_group_configs(group, changes, user, validate_only, now)?;
         if !validate_only {
-            let after = values_of(self.general().groups.configs.settings(group));
+            let after = values_of(self.all_groups().configs.settings(group));
             let group = self.group_object(group.as_bytes());
             self.audit(format_args!(
                 "altered {group}{}",

@@ -20,11 +20,11 @@ use super::{Caller, NeedsTls};
 
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_protected(&self) -> bool {
-        self.general().is_protected()
+        self.policy_in_force().is_protected()
     }
 
     pub(crate) fn expects_logins(&self) -> bool {
-        self.general().security.policy.expects_logins()
+        self.policy_in_force().expects_logins()
     }
 
     /// Whether `--plaintext` refuses this connection. It then has no permission and cannot log in.
@@ -62,9 +62,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_admitted(&self) -> bool {
         !self.is_refused_by_listener()
             && self
-                .general()
-                .security
-                .policy
+                .policy_in_force()
                 .admits(&self.identity().principal, self.identity().address)
     }
 
@@ -110,11 +108,14 @@ impl<F: Fs> Caller<'_, F> {
         );
         // `topic_name` has logged the refusal of a hidden topic.
         if resource != Resource::Topic(HIDDEN_TOPIC.as_bytes()) {
-            let broker = self.general();
             let is_logged = self.may_log(&message);
             if is_logged || outcome::has_room_for_denial() {
-                let exists = broker.store.partition_count(resource.name()).is_some();
-                let policy = &broker.security.policy;
+                let exists = self
+                    .general()
+                    .store
+                    .partition_count(resource.name())
+                    .is_some();
+                let policy = self.policy_in_force();
                 let advice = policy.advice(peer, operation, self.classify(resource), exists);
                 let reason = format!("{message}{advice}");
                 outcome::note_denial(Some((kind, resource.name(), operation.code())), &reason);
@@ -249,7 +250,7 @@ impl<F: Fs> Caller<'_, F> {
                 // An unknown name may be a password in the wrong field.
                 outcome::note_denial(
                     None,
-                    &match self.general().security.policy.principal(user) {
+                    &match self.policy_in_force().principal(user) {
                         Some(_) => format!(
                             "the password of {} is wrong, or not set for this mechanism or listener",
                             quoted(user)
@@ -267,7 +268,7 @@ impl<F: Fs> Caller<'_, F> {
 
     fn defer_login(&mut self, user: &[u8], stage: Stage) {
         // An unknown name may be a password in the wrong field.
-        let known = self.general().security.policy.principal(user);
+        let known = self.policy_in_force().principal(user);
         let name = known.map_or_else(|| "an unknown user".to_owned(), |_| quoted(user));
         self.defer(
             format!("peer={} failed to log in as {name}", self.identity().host()),
@@ -315,7 +316,7 @@ impl<F: Fs> Caller<'_, F> {
             mechanism,
             message,
             &random_text().ok()?,
-            &self.general().security.policy,
+            self.policy_in_force(),
             self.login_scope(),
         )
     }
@@ -327,7 +328,7 @@ impl<F: Fs> Caller<'_, F> {
         message: &[u8],
     ) -> Poll<Result<(Principal, String), RequestError>> {
         ready!(self.login_turn(scram.user.as_bytes()))?;
-        if let Some(proved) = scram.finish(message, &self.general().security.policy) {
+        if let Some(proved) = scram.finish(message, self.policy_in_force()) {
             return Poll::Ready(Ok(proved));
         }
         self.defer_login(scram.user.as_bytes(), Stage::Verifying);

@@ -14,7 +14,7 @@ impl<F: Fs> Caller<'_, F> {
         if self.is_refused_by_listener() {
             return false;
         }
-        let (policy, identity) = (&self.general().security.policy, self.identity());
+        let (policy, identity) = (self.policy_in_force(), self.identity());
         !policy.is_protected()
             || policy.allows(
                 &identity.principal,
@@ -65,7 +65,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Whether listings show the resource. `describe` on the cluster shows the groups that no deny
     /// hides.
     pub(super) fn sees(&self, resource: Resource<'_>) -> bool {
-        let (policy, identity) = (&self.general().security.policy, self.identity());
+        let (policy, identity) = (self.policy_in_force(), self.identity());
         let peer = || identity.principal.peer(identity.address);
         self.may(Operation::Describe, resource)
             || matches!(resource, Resource::Group(_))
@@ -87,7 +87,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Whether listings show every resource of a type.
     pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
-        let (policy, identity) = (&self.general().security.policy, self.identity());
+        let (policy, identity) = (self.policy_in_force(), self.identity());
         !self.is_refused_by_listener()
             && (!policy.is_protected()
                 || policy.describes_all(&identity.principal, identity.address, kind))

@@ -85,7 +85,7 @@ impl<F: Fs> Caller<'_, F> {
             ResourceType::TransactionalId => TransactionalId(need.name.as_bytes()),
             ResourceType::Cluster => Cluster,
         });
-        let policy = &self.general().security.policy;
+        let policy = self.policy_in_force();
         policy.allows(&need.principal, need.address, need.operation, resource)
     }
 
@@ -127,7 +127,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The name of a topic id, if the caller may know it. Unlike [`Self::topic_name`], it logs no denial.
     pub(crate) fn visible_topic_name(&self, id: [u8; 16]) -> Option<&str> {
-        let name = &*self.general().store.topics.find_uuid(id)?.name;
+        let name = &*self.all_topics().find_uuid(id)?.name;
         self.sees_topic(name).then_some(name)
     }
 

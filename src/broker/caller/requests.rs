@@ -63,8 +63,7 @@ impl<F: Fs> Caller<'_, F> {
             offset,
         };
         // The workers of a queue never commit.
-        let is_reset =
-            activity == Activity::Reset || self.general().groups.as_share(group).is_some();
+        let is_reset = activity == Activity::Reset || self.all_groups().as_share(group).is_some();
         if !is_reset && !self.is_stopped_group(group) {
             return self.dispatch(&commit(offset));
         }

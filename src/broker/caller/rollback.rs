@@ -16,7 +16,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     fn has_members(&self, group: &str) -> bool {
-        self.general().groups.live_kind(group.as_bytes()).is_some()
+        self.all_groups().live_kind(group.as_bytes()).is_some()
     }
 
     /// Notes a request from a client that takes itself for a member of the group.
@@ -58,7 +58,7 @@ impl<F: Fs> Caller<'_, F> {
             return Ok(());
         }
         let subscribes = store.evicted_group(group).is_some()
-            || self.general().groups.group_view(group.as_bytes()).is_some();
+            || self.all_groups().group_view(group.as_bytes()).is_some();
         // Without an offset, the directory may lack a group whose members have yet to return.
         if !subscribes && committed.is_some() {
             return Ok(());
@@ -111,7 +111,7 @@ impl<F: Fs> Caller<'_, F> {
         group: &str,
         mut places: Vec<(&'t str, u32)>,
     ) -> Option<Vec<(&'t str, u32)>> {
-        let view = self.general().groups.group_view(group.as_bytes())?;
+        let view = self.all_groups().group_view(group.as_bytes())?;
         if let Some(topics) = view.subscribed() {
             places.retain(|(topic, _)| topics.contains(*topic));
         }

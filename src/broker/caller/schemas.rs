@@ -61,12 +61,12 @@ impl<F: Fs> Caller<'_, F> {
     /// Whether any topic validates schema ids.
     #[inline]
     pub(crate) fn has_schema_rules(&self) -> bool {
-        self.general().store.topics.has_schema_rules()
+        self.all_topics().has_schema_rules()
     }
 
     /// The id and rules of a topic that validates schema ids. `None` also without the Write permission, for which the append is refused.
     pub(crate) fn schema_rules(&self, name: &[u8]) -> Option<(TopicUuid, SchemaRules)> {
-        let topic = self.general().store.topics.named(name)?;
+        let topic = self.all_topics().named(name)?;
         let rules = topic.schema_rules?;
         self.may(Operation::Write, Resource::Topic(name))
             .then_some((topic.uuid, rules))

@@ -34,7 +34,7 @@ impl<F: Fs> Caller<'_, F> {
         for change in changes {
             self.authorize_change(operation_of(change), Cluster)?;
         }
-        let mut policy = self.general().security.policy.clone();
+        let mut policy = self.policy_in_force().clone();
         changes
             .iter()
             .try_for_each(|change| policy.apply_in_batch(change, &self.identity().principal))?;
@@ -76,7 +76,7 @@ impl<F: Fs> Caller<'_, F> {
             return Ok(());
         };
         policy.end_batch();
-        let quotas = self.general().security.policy.quotas();
+        let quotas = self.policy_in_force().quotas();
         let lines = changes.iter().map(|change| match change {
             Change::SetQuota(key, _) => format!("{change} (was {})", quotas.get(key).unwrap_or(&0)),
             _ => change.to_string(),
@@ -88,7 +88,7 @@ impl<F: Fs> Caller<'_, F> {
         for line in lines {
             self.audit(format_args!("changed security: {line}"));
         }
-        for warning in self.general().security.policy.unchanged_passwords(changes) {
+        for warning in self.policy_in_force().unchanged_passwords(changes) {
             log::info!("{warning}");
         }
         Ok(())
@@ -107,7 +107,7 @@ impl<F: Fs> Caller<'_, F> {
 
     #[inline]
     fn quota(&self, direction: Direction, client_id: &str) -> Option<(QuotaKey, u64)> {
-        let quotas = self.general().security.policy.quotas();
+        let quotas = self.policy_in_force().quotas();
         // Peers without a login must not run up the debt of a client id.
         let find = || {
             let user = self.is_admitted().then(|| self.identity().principal.name());

@@ -30,7 +30,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<&mut Broker<F>, RequestError> {
         self.observe(group.as_bytes(), Activity::Acquire, [topic]);
         self.authorize_both(Read, group.as_bytes(), topic)?;
-        if let Some(dead_letters) = self.general().groups.configs.dead_letter_topic(group) {
+        if let Some(dead_letters) = self.all_groups().configs.dead_letter_topic(group) {
             self.check(Write, Topic(dead_letters.as_bytes()))?;
         }
         self.authorize_change(Read, Topic(topic))
@@ -84,7 +84,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     fn pending_take(&self) -> Option<Rc<PendingTake>> {
-        let shares = &self.general().groups.shares;
+        let shares = &self.all_groups().shares;
         shares.pending_take(self.connection()).cloned()
     }
 
@@ -97,7 +97,7 @@ impl<F: Fs> Caller<'_, F> {
         self.check_admitted()?;
         let found = receipts
             .iter()
-            .filter_map(|&receipt| self.general().groups.find_receipt(receipt).ok());
+            .filter_map(|&receipt| self.all_groups().find_receipt(receipt).ok());
         let queues: BTreeSet<_> = found
             .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
             .collect_tree();
@@ -127,7 +127,7 @@ impl<F: Fs> Caller<'_, F> {
     fn refuse_receipts(&self, receipts: &[Receipt]) -> Result<Ticket, RequestError> {
         self.general().store.check_state_logs()?;
         for &receipt in receipts {
-            self.general().groups.find_receipt(receipt)?;
+            self.all_groups().find_receipt(receipt)?;
         }
         Ok(Ticket::done(false))
     }

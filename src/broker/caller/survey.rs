@@ -128,7 +128,7 @@ impl<F: Fs> Caller<'_, F> {
         let mut names = survey.topics.clone();
         names.retain(|name| self.may(Read, Topic(name)));
         names.order_by_cached_key(|name| {
-            let topic = self.general().store.topics.named(name);
+            let topic = self.all_topics().named(name);
             let is_named = survey.topic.as_ref() == Some(name);
             (!is_named, topic.map(|it| it.usage.sample_priority()))
         });
@@ -212,7 +212,7 @@ impl<F: Fs> Caller<'_, F> {
                 Err(_) => Vec::new(),
             };
             if !inspection.skips_records
-                && let Some(topic) = self.general().store.topics.named(topic)
+                && let Some(topic) = self.all_topics().named(topic)
             {
                 let has_finding = found.iter().any(|it| it.rank < Rank::Pattern);
                 topic

@@ -178,7 +178,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     fn topics_from(&self, first: &[u8]) -> impl Iterator<Item = &registry::Topic> {
-        let topics = self.general().store.topics.from(first);
+        let topics = self.all_topics().from(first);
         topics.filter(|topic| self.sees_topic(&topic.name))
     }
 
@@ -194,7 +194,7 @@ impl<F: Fs> Caller<'_, F> {
     /// As [`Self::topic_name`], but `delete` on the cluster reveals every name, as in Kafka.
     pub(crate) fn topic_name_for_deletion(&self, uuid: TopicUuid) -> Option<&str> {
         if self.may(Delete, Cluster) {
-            return Some(&self.general().store.topics.find_uuid(uuid)?.name);
+            return Some(&self.all_topics().find_uuid(uuid)?.name);
         }
         self.topic_name(uuid, Delete)
     }
@@ -202,7 +202,7 @@ impl<F: Fs> Caller<'_, F> {
     /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it. Every check refuses that name, so the refusal of `operation`
     /// is logged here, with the real one.
     pub(crate) fn topic_name(&self, uuid: TopicUuid, operation: Operation) -> Option<&str> {
-        let name = &*self.general().store.topics.find_uuid(uuid)?.name;
+        let name = &*self.all_topics().find_uuid(uuid)?.name;
         if self.sees_topic(name) {
             return Some(name);
         }

@@ -52,17 +52,17 @@ impl<F: Fs> Caller<'_, F> {
     /// Whether the flush stored all changes of a transactional id. The markers of its decision may
     /// still follow.
     pub(crate) fn is_txn_settled(&self, id: &str) -> bool {
-        self.is_txn_completing(id) || self.general().transactions.check_settled(id).is_ok()
+        self.is_txn_completing(id) || self.all_transactions().check_settled(id).is_ok()
     }
 
     /// Whether a request for a transactional id must wait for the flush.
     pub(crate) fn is_txn_completing(&self, id: &str) -> bool {
-        self.general().transactions.is_completing(id)
+        self.all_transactions().is_completing(id)
     }
 
     /// Follows a request for an id whose transaction was open.
     fn audit_if_aborted(&self, id: &str) {
-        if !self.general().transactions.is_ongoing(id) {
+        if !self.all_transactions().is_ongoing(id) {
             self.audit(format_args!("aborted {}", object("transaction", id)));
         }
     }
@@ -230,12 +230,12 @@ impl<F: Fs> Caller<'_, F> {
     /// The id of the connection's open transaction, or why it has none.
     pub(crate) fn own_transaction(&self) -> Result<Rc<str>, RequestError> {
         let connection = self.connection();
-        Ok(self.general().transactions.of_connection(connection)?.0)
+        Ok(self.all_transactions().of_connection(connection)?.0)
     }
 
     /// Aborts the connection's transaction if the caller may no longer use its id.
     pub(crate) fn recheck_transaction(&mut self) {
-        if let Some(id) = self.general().transactions.chosen_id(self.connection())
+        if let Some(id) = self.all_transactions().chosen_id(self.connection())
             && let Err(error) = self.check(Write, TransactionalId(id.as_bytes()))
         {
             self.own_connection().fail_transaction(&error.message);
@@ -285,7 +285,7 @@ impl<F: Fs> Caller<'_, F> {
         &self,
         first: &str,
     ) -> impl Iterator<Item = (&[u8], Option<TxnDescription>)> {
-        self.general().transactions.ids_from(first).map(|id| {
+        self.all_transactions().ids_from(first).map(|id| {
             let visible = self.if_visible(TransactionalId(id.as_bytes()));
             (
                 id.as_bytes(),
@@ -296,7 +296,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Includes hidden ids.
     pub(crate) fn transaction_count(&self) -> usize {
-        self.general().transactions.len()
+        self.all_transactions().len()
     }
 
     pub(crate) fn open_transactions(&self) -> impl Iterator<Item = TxnDescription> {

@@ -46,7 +46,7 @@ impl<F: Fs> Caller<'_, F> {
         if self.identity().usage.written.is_full() {
             return None;
         }
-        let topic = self.general().store.topics.get(id)?;
+        let topic = self.all_topics().get(id)?;
         let client = self.add_client(&topic.usage.writers, client)?;
         self.identity_mut().usage.written.insert(id.0, &client);
         Some(client)
@@ -146,7 +146,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The connection's entry among the readers. It is added if the caller may read the topic.
     fn find_reader(&mut self, name: &[u8], describe: Describe<'_>) -> Option<Rc<Client>> {
-        let (topics, links) = (&self.general().store.topics, &self.identity().usage.read);
+        let (topics, links) = (self.all_topics(), &self.identity().usage.read);
         let id = topics.find(name)?;
         let client = match links.get(id.0) {
             Some(client) => client,
