@@ -11,6 +11,8 @@ mod advice;
 mod audit;
 #[path = "tidy/features.rs"]
 mod features;
+#[path = "tidy/gate.rs"]
+mod gate;
 #[path = "tidy/packages.rs"]
 mod packages;
 #[path = "tidy/plurals.rs"]

@@ -7,6 +7,7 @@ const AUTHORIZATIONS: &[&str] = &[
     ".authorize_change(",
     ".authorize_request(",
     ".authorize_append(",
+    ".authorize_commit(",
     ".authorize_txn(",
     ".authorize(Alter",
     ".authorize(Delete",
