@@ -263,10 +263,11 @@ impl<F: Fs> Pending<F, Client> for Job {
 fn append<F: Fs>(change: Change, context: &mut Context<'_, F>) -> Option<Step<F>> {
     let appended = context.shared.registry.append(&change, &mut context.caller);
     let body = change.body;
-    // Some serializers look a schema up before they register it.
-    context
-        .caller
-        .withdraw_refusals(|entry| entry.subject.error.starts_with("404"));
+    // Some serializers look a schema up before they register it. Other users may share their host.
+    let user = context.caller.identity().principal.clone();
+    context.caller.withdraw_refusals(|entry| {
+        entry.subject.user == user.name() && entry.subject.error.starts_with("404")
+    });
     Some(match appended.transpose()? {
         Err(error) => context.respond(Err(error.into())),
         Ok(run) => Step::after(

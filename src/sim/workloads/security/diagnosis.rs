@@ -393,3 +393,32 @@ fn a_group_that_the_user_may_not_see_is_no_successor() {
         assert_eq!(diagnose(&mut ann, "g-1").await["problem"], true);
     });
 }
+
+#[test]
+#[cfg(feature = "schemas")]
+fn a_registration_withdraws_only_the_failed_lookups_of_its_own_user() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann write topic literal a *")
+            .await;
+        let mut client = sim.connect("serializer").await;
+        for (user, subject) in [("ann", "a-value"), ("root", "b-value")] {
+            let path = format!("/subjects/{subject}/versions/latest");
+            let login = super::basic(user, super::PASSWORD);
+            let response = client.get_with(&path, &login).await.unwrap();
+            assert_eq!(response["error_code"], 40401);
+        }
+        assert_eq!(root.listing("REFUSALS").await.unwrap().len(), 2);
+
+        let body = r#"{"schema":"\"int\""}"#;
+        let headers = format!(
+            "{}Content-Type: application/json\r\nContent-Length: {}\r\n",
+            super::basic("ann", super::PASSWORD),
+            body.len()
+        );
+        let path = "/subjects/a-value/versions";
+        let response = client.http("POST", path, &headers, body).await.unwrap();
+        assert_eq!(response["id"], 1);
+        let left = root.listing("REFUSALS").await.unwrap();
+        assert!(left.len() == 1 && left[0].contains("b-value"), "{left:?}");
+    });
+}
