@@ -67,3 +67,16 @@ fn a_broker_whose_directory_is_taken_over_takes_no_more_appends() {
         assert!(!rig.mem.exists(marker).unwrap());
     }
 }
+
+#[test]
+fn health_does_not_reveal_the_control_password_of_the_new_owner() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    let lock = rig.mem.open(Path::new(LOCK), OpenMode::Write).unwrap();
+    lock.write_all_at(b"process 7, start 0123456789abcdef\n", 0)
+        .unwrap();
+    rig.pass(Duration::from_secs(2));
+    let now = rig.now();
+    let reason = rig.broker.store.check_health(now).unwrap_err();
+    assert!(reason.contains("taken it over (process 7)"), "{reason}");
+    assert!(!reason.contains("0123456789abcdef"), "{reason}");
+}

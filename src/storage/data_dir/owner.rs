@@ -53,10 +53,12 @@ impl<F: Fs> DataDir<F> {
         }
         match read_file(&self.fs, &self.root.join(LOCK), MARK_BYTES_MAX) {
             Ok(found) if found == self.mark.as_bytes() => Ok(()),
-            Ok(found) if !found.is_empty() => Err(format!(
-                "another broker has taken it over ({})",
-                String::from_utf8_lossy(&found).trim_end()
-            )),
+            Ok(found) if !found.is_empty() => {
+                // Clients see this reason, and the whole mark is the password of the control socket.
+                let mark = String::from_utf8_lossy(&found);
+                let process = mark.split(',').next().unwrap_or_default().trim_end();
+                Err(format!("another broker has taken it over ({process})"))
+            }
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 log::debug!("{} cannot be read: {error}", self.root.join(LOCK).display());
                 Ok(())
