@@ -1,4 +1,4 @@
-//! Records what the caller's requests reveal after a rollback. `rollback.rs` checks the permissions.
+//! Records what the caller reveals after a rollback. `rollback.rs` checks the permissions.
 
 use super::Identity;
 use crate::api::{FetchPart, Now, PartitionKey, Target, quoted};

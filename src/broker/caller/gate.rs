@@ -1,13 +1,12 @@
 //! Every way from a [`Caller`] to the broker. The fields of [`Gate`] and [`Caller`] are private, so
 //! other files have only the accessors here.
 //!
-//! | Accessors | Check | Result |
-//! |---|---|---|
-//! | `authorize`, `authorize_change`, `if_allowed` | a permission | the broker, for writing |
-//! | `view`, `if_visible`, `visible` | a permission | the broker, for reading |
-//! | `own_connection`, `own_read`, `observer`, `after_rollback`, `bookkeeping` | none | a narrow view, for writing |
-//! | `policy_in_force`, `all_topics`, `all_groups`, `all_transactions` | none | one part, for reading |
-//! | `general` | none | the broker, for reading |
+//! - With a permission, `authorize`, `authorize_change` and `if_allowed` lend the broker for
+//!   writing, and `view`, `if_visible` and `visible` for reading.
+//! - Without one, only a view can write: `own_connection`, `own_read`, `own_fetch`, `observer`,
+//!   `after_rollback` or `bookkeeping`.
+//! - Without one, `policy_in_force` and the three `all_` accessors read one part, and `general` all
+//!   of the broker. The operation must filter what it returns.
 //!
 //! Three operations at the end of this file are open to clients without any permission.
 

@@ -13,8 +13,9 @@
 //! 1. `identity.rs`: who the client is.
 //! 2. `gate.rs`: every way to the broker. Only this file can reach the fields of `Caller`.
 //! 3. `permissions.rs`: what the client may do and see.
-//! 4. The views, which change state without a permission. Each offers only fixed operations:
-//!    `own_connection.rs`, `own_read.rs`, `after_rollback.rs`, and `Observer` in `broker/diagnosis`.
+//! 4. The views, which change state without a permission. These offer only fixed operations:
+//!    `own_connection.rs`, `own_read.rs`, `after_rollback.rs`, and `diagnosis::Observer`.
+//!    `Bookkeeping` in `gate.rs` lends the state of logins, quotas and errors.
 //! 5. `audit.rs`: the log line of an administrative change.
 //! 6. The operations, with a file for each subject, such as `topics.rs`, `records.rs` and
 //!    `groups.rs`. `requests.rs` has the permissions of the public `Request`, which cannot grow.
