@@ -3,7 +3,7 @@
 //! A fenced block's first word says what it is:
 //!
 //! - `session`: lines to a broker and its answers. The blocks of a page run in order, each on a connection of its own, against one
-//!   broker that begins with an empty data directory. `> ` begins a line that is sent, with its LF; `>x ` bytes in hex, without one; every
+//!   broker. `> ` begins a line that is sent, with its LF; `>x ` bytes in hex, without one; every
 //!   other line is expected. `...` in it stands for any text, and a line that is only `...` for any number of lines.
 //! - `python`, `js` or `go` with `text` after it: a program and what it prints, each with a broker of its own. A language that is not installed
 //!   is passed over, which the test's output says.
@@ -11,6 +11,9 @@
 //!   which the broker's `data` is. An `sh` block without a `text` block calls cargo, and `.ci/run` does the same.
 //! - `hex`: bytes that are decoded and encoded again.
 //! - `rust`: a program; src/lib.rs includes the page, so that `cargo test --doc` runs it.
+//!
+//! The `sh` and `session` blocks of the README and of all guides share one broker and one
+//! directory. Every other page gets its own.
 #![forbid(unsafe_code)]
 #![allow(
     clippy::unwrap_used,
@@ -28,19 +31,39 @@ mod session;
 mod shell;
 mod undo;
 
-use markdown::pages;
+use markdown::{Page, pages};
+use shell::Sandbox;
+
+/// The pages other than the README and the guides that have a block of this kind.
+fn reference_pages(kind: &str) -> Vec<Page> {
+    let mut found = pages();
+    found.retain(|page| !page.is_guide && page.blocks.iter().any(|it| it.kind() == kind));
+    found
+}
 
 #[test]
-fn every_session_goes_as_its_page_says() {
-    for page in pages() {
-        session::run(&page);
+fn every_session_of_the_reference_goes_as_its_page_says() {
+    for page in reference_pages("session") {
+        let directory = tempfile::tempdir().unwrap();
+        let server = harness::Server::start(&directory.path().join("data"), &[]);
+        session::run(&page, &server);
     }
 }
 
 #[test]
-fn every_command_prints_what_its_page_says() {
-    for page in pages() {
-        shell::run(&page);
+fn every_command_of_the_reference_prints_what_its_page_says() {
+    for page in reference_pages("sh") {
+        shell::run(&page, &Sandbox::start());
+    }
+}
+
+/// A reader keeps the broker of the README, so no two guides may use the same names.
+#[test]
+fn on_one_broker_every_guide_prints_what_its_page_says() {
+    let sandbox = Sandbox::start();
+    for page in pages().iter().filter(|page| page.is_guide) {
+        shell::run(page, &sandbox);
+        session::run(page, &sandbox.server);
     }
 }
 

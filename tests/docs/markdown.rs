@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 /// A Markdown page.
 #[derive(Debug)]
 pub(crate) struct Page {
+    /// Whether it is the README or a guide, whose examples a reader tries one after another.
+    pub(crate) is_guide: bool,
     /// Its fenced blocks in order.
     pub(crate) blocks: Vec<Block>,
 }
@@ -53,6 +55,7 @@ pub(crate) fn pages() -> Vec<Page> {
                 .to_string_lossy()
                 .into_owned();
             Page {
+                is_guide: name == "README.md" || name.starts_with("docs/guides/"),
                 blocks: blocks(&name, &fs::read_to_string(path).unwrap()),
             }
         })

@@ -3,19 +3,9 @@
 use crate::harness::{Client, Server};
 use crate::markdown::{Block, Page, matches};
 
-/// Runs the blocks of a page against one broker.
-pub(crate) fn run(page: &Page) {
-    let blocks: Vec<&Block> = page
-        .blocks
-        .iter()
-        .filter(|b| b.kind() == "session")
-        .collect();
-    if blocks.is_empty() {
-        return;
-    }
-    let directory = tempfile::tempdir().unwrap();
-    let server = Server::start(&directory.path().join("data"), &[]);
-    for block in blocks {
+/// Runs the blocks of a page, each on a connection of its own.
+pub(crate) fn run(page: &Page, server: &Server) {
+    for block in page.blocks.iter().filter(|it| it.kind() == "session") {
         run_block(block, server.client());
     }
 }

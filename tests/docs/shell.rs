@@ -5,8 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use tempfile::TempDir;
+
 use crate::harness::{BINARY, Server, report_skip};
 use crate::markdown::{Block, Page, all_match};
+
+/// The folder that comes first in `PATH`.
+const TOOLS: &str = ".tools";
 
 /// A netcat for machines that have none, and the same on all: it ends when the broker closes.
 const NC: &str = r#"#!/usr/bin/env bash
@@ -15,8 +20,33 @@ cat <&4 >&3 &
 cat <&3
 "#;
 
-/// Runs the blocks of a page in one directory, with a broker whose data is in it.
-pub(crate) fn run(page: &Page) {
+/// A broker, and a directory that holds its data and the programs that the pages call.
+pub(crate) struct Sandbox {
+    pub(crate) server: Server,
+    directory: TempDir,
+}
+
+impl Sandbox {
+    pub(crate) fn start() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let tools = directory.path().join(TOOLS);
+        let server = Server::start(&directory.path().join("data"), &["--http-writes"]);
+        let port = server.address.port();
+        fs::create_dir(&tools).unwrap();
+        script(&tools.join("nc"), NC);
+        // The commands of the pages talk to the default port.
+        let broker =
+            format!("#!/bin/sh\nMINI_BROKER_CONNECT=127.0.0.1:{port} exec '{BINARY}' \"$@\"\n");
+        script(&tools.join("mini-broker"), &broker);
+        for name in ["topics", "console-producer", "console-consumer"] {
+            std::os::unix::fs::symlink(BINARY, tools.join(format!("kafka-{name}.sh"))).unwrap();
+        }
+        Self { server, directory }
+    }
+}
+
+/// Runs the blocks of a page in their order.
+pub(crate) fn run(page: &Page, sandbox: &Sandbox) {
     let pairs: Vec<(&Block, &Block)> = page
         .blocks
         .iter()
@@ -26,19 +56,7 @@ pub(crate) fn run(page: &Page) {
     if pairs.is_empty() {
         return;
     }
-    let directory = tempfile::tempdir().unwrap();
-    let tools = directory.path().join(".tools");
-    let server = Server::start(&directory.path().join("data"), &["--http-writes"]);
-    let port = server.address.port().to_string();
-    fs::create_dir(&tools).unwrap();
-    script(&tools.join("nc"), NC);
-    // The commands of the pages talk to the default port.
-    let broker =
-        format!("#!/bin/sh\nMINI_BROKER_CONNECT=127.0.0.1:{port} exec '{BINARY}' \"$@\"\n");
-    script(&tools.join("mini-broker"), &broker);
-    for name in ["topics", "console-producer", "console-consumer"] {
-        std::os::unix::fs::symlink(BINARY, tools.join(format!("kafka-{name}.sh"))).unwrap();
-    }
+    let port = sandbox.server.address.port().to_string();
     let missing = ["kcat", "curl", "openssl"].into_iter();
     let missing = missing.filter(|name| Command::new(name).arg("-V").output().is_err());
     let missing: Vec<&str> = missing.collect();
@@ -53,8 +71,7 @@ pub(crate) fn run(page: &Page) {
         }
         let found = sh(
             &commands.text.replace("9092", &port),
-            directory.path(),
-            &tools,
+            sandbox.directory.path(),
         );
         let expected: Vec<&str> = output.text.lines().collect();
         let lines: Vec<&str> = found.lines().collect();
@@ -74,7 +91,8 @@ fn script(path: &Path, text: &str) {
 }
 
 /// What the commands print, on stdout and stderr together.
-fn sh(commands: &str, directory: &Path, tools: &Path) -> String {
+fn sh(commands: &str, directory: &Path) -> String {
+    let tools = directory.join(TOOLS);
     let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap());
     // A command that waits for ever fails the test.
     let output = Command::new(crate::harness::TIMEOUT)
