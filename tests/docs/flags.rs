@@ -19,16 +19,6 @@ This page is generated from `mini-broker COMMAND --help`, which also shows examp
 Each command's section says which of these it takes.
 ";
 
-const SCRIPTS: [&str; 7] = [
-    "kafka-topics",
-    "kafka-console-producer",
-    "kafka-console-consumer",
-    "kafka-consumer-groups",
-    "kafka-acls",
-    "kafka-configs",
-    "kafka-get-offsets",
-];
-
 /// A line with more indentation continues the description of the previous entry.
 const ENTRY_INDENT_MAX: usize = 6;
 
@@ -171,15 +161,8 @@ fn common_flags() -> Vec<Entry> {
     };
     let clients = ["--json", "--connect", "--data-dir"];
     let stores = ["--allow-http", "--instance-role"];
-    let scripts = [
-        "--bootstrap-server",
-        "--zookeeper",
-        "--command-config",
-        "--version",
-    ];
     let mut flags = select(&["mini-broker", "acls", "list"], &clients);
     flags.extend(select(&["mini-broker", "verify"], &stores));
-    flags.extend(select(&["kafka-topics"], &scripts));
     flags
 }
 
@@ -237,9 +220,6 @@ fn the_flag_reference_is_current() {
     write_table(&mut page, "Flag", &common);
     for subcommand in Help::of(&["mini-broker"]).subcommands {
         write_command(&mut page, &["mini-broker", &subcommand.name], &common);
-    }
-    for script in SCRIPTS {
-        write_command(&mut page, &[script], &common);
     }
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(PAGE, &page).unwrap();
