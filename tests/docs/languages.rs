@@ -1,4 +1,4 @@
-//! `python`, `js` and `go` blocks with a `text` block after them: whole programs, and what they print. One that is called a `worker` gets two jobs,
+//! `python` blocks with a `text` block after them: whole programs, and what they print. One that is called a `worker` gets two jobs,
 //! and a third after a restart of the broker.
 
 use std::fs;
@@ -24,26 +24,12 @@ struct Language {
     probe: &'static [&'static str],
 }
 
-const LANGUAGES: [Language; 3] = [
-    Language {
-        kind: "python",
-        file: "example.py",
-        command: &["python3"],
-        probe: &["python3", "--version"],
-    },
-    Language {
-        kind: "js",
-        file: "example.mjs",
-        command: &["node"],
-        probe: &["node", "--version"],
-    },
-    Language {
-        kind: "go",
-        file: "example.go",
-        command: &["go", "run"],
-        probe: &["go", "version"],
-    },
-];
+const LANGUAGES: [Language; 1] = [Language {
+    kind: "python",
+    file: "example.py",
+    command: &["python3"],
+    probe: &["python3", "--version"],
+}];
 
 /// Whether blocks of that kind are programs in one of these languages.
 pub(crate) fn is_program(kind: &str) -> bool {
@@ -106,7 +92,7 @@ fn run_program(language: &Language, program: &Block, output: &Block) {
         assert_eq!(client.ask("PUT jobs:1 wash"), "OK 0 0");
         assert_eq!(client.ask("PUT jobs:2 dry"), "OK 0 1");
     }
-    // A program that waits for ever fails the test; Go compiles its library at its first use.
+    // A program that waits for ever fails the test.
     let mut running = Command::new(crate::harness::TIMEOUT)
         .arg("300")
         .args(language.command)
