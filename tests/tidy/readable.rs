@@ -46,7 +46,7 @@ fn a_link_to_the_code_names_an_item_of_its_file() {
                 path: target.into(),
                 text: fs::read_to_string(path.with_file_name(target)).unwrap_or_default(),
             };
-            if !defines(&code, name) {
+            if !Items::of(&code).has(name) {
                 found.push(format!("{}: {target} has no {name}", page.path));
             }
         }
@@ -56,38 +56,54 @@ fn a_link_to_the_code_names_an_item_of_its_file() {
 
 const KEYWORDS: [&str; 7] = ["fn", "struct", "enum", "trait", "type", "const", "mod"];
 
-fn words(text: &str) -> Vec<&str> {
+fn words(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
-    words.filter(|word| !word.is_empty()).collect()
+    words.filter(|word| !word.is_empty())
 }
 
-/// Whether a file defines the item of a path such as `Log::roll`, and mentions its type.
-fn defines(source: &Source, path: &str) -> bool {
-    let mut parts = path.rsplit("::");
-    let item = parts.next().unwrap();
-    let owner = parts.next().filter(|it| it.starts_with(char::is_uppercase));
-    let is_definition = |line: &str| {
-        let has_keyword = words(line).windows(2).any(
-            |pair| matches!(pair, [keyword, name] if *name == item && KEYWORDS.contains(keyword)),
-        );
-        let is_field = line.contains("pub") && line.contains(&format!(" {item}: "));
-        let rest = line.trim_start().strip_prefix(item);
-        let is_variant = item.starts_with(char::is_uppercase)
-            && rest.is_some_and(|rest| rest.starts_with([',', '(']) || rest.starts_with(" {"));
-        has_keyword || is_field || is_variant
+/// The item, public field or variant that a line defines.
+fn definition(line: &str) -> Option<&str> {
+    let line = line.trim_start();
+    let public = match line.strip_prefix("pub(") {
+        Some(rest) => rest.split_once(") ").map(|(_, rest)| rest),
+        None => line.strip_prefix("pub "),
     };
-    source.text.contains(item)
-        && owner.is_none_or(|owner| source.text.contains(owner))
-        && source
-            .code()
-            .any(|(_, line)| line.contains(item) && is_definition(line))
+    let rest = public.unwrap_or(line);
+    let first = words(rest).next()?;
+    if KEYWORDS.contains(&first) {
+        return words(rest).find(|word| !KEYWORDS.contains(word));
+    }
+    let is_variant =
+        first.starts_with(char::is_uppercase) && !rest.strip_prefix(first)?.starts_with("::");
+    (public.is_some() || is_variant).then_some(first)
+}
+
+/// A file with the names that it defines.
+struct Items<'a> {
+    source: &'a Source,
+    names: Vec<&'a str>,
+}
+
+impl<'a> Items<'a> {
+    fn of(source: &'a Source) -> Self {
+        let names = source.text.lines().filter_map(definition).collect();
+        Self { source, names }
+    }
+
+    /// Whether the file defines the item of a path such as `Log::roll`, and mentions its type.
+    fn has(&self, path: &str) -> bool {
+        let (before, item) = path.rsplit_once("::").unwrap_or(("", path));
+        let is_type = before.starts_with(char::is_uppercase);
+        self.names.contains(&item)
+            && (!is_type || words(&self.source.text).any(|word| word == before))
+    }
 }
 
 /// Whether a name can only be Rust's: `Log`, `begin_turn` or `Log::roll`, but not `PUT` or `serve`.
 fn is_item(name: &str) -> bool {
     let is_type = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
     name.starts_with(char::is_alphabetic)
-        && words(name).join("::") == name
+        && words(name).collect::<Vec<_>>().join("::") == name
         && (is_type || name.contains(['_', ':']))
 }
 
@@ -105,6 +121,8 @@ fn is_path(name: &str, code: &[Source]) -> bool {
 #[test]
 fn the_architecture_and_the_tour_name_only_code_that_exists() {
     let code = sources("src", ".rs");
+    let product = code.iter().filter(|source| !source.is_test());
+    let items: Vec<Items<'_>> = product.map(Items::of).collect();
     let mut found = Vec::new();
     for page in ["docs/internals/architecture.md", "docs/guides/tour.md"] {
         let text = fs::read_to_string(root().join(page)).unwrap();
@@ -112,8 +130,7 @@ fn the_architecture_and_the_tour_name_only_code_that_exists() {
         let mut checked = 0;
         for name in prose.split('`').skip(1).step_by(2) {
             let exists = if is_item(name) {
-                code.iter()
-                    .any(|source| !source.is_test() && defines(source, name))
+                items.iter().any(|file| file.has(name))
             } else if name.contains('/') || name.rsplit('.').next() == Some("rs") {
                 is_path(name, &code)
             } else {
