@@ -58,7 +58,7 @@ pub(super) struct Account {
     /// All of its bytes if it must still log in, otherwise 0.
     pub(super) unauthenticated: usize,
     /// Whether it waits for a reservation, and is not read from.
-    pub(super) is_reserving: bool,
+    pub(super) awaits_input_memory: bool,
     response: Response,
 }
 
@@ -199,7 +199,7 @@ impl Memory {
         self.reserved -= account.reserved;
         self.output -= account.output;
         self.unauthenticated -= account.unauthenticated;
-        if account.is_reserving {
+        if account.awaits_input_memory {
             self.input_queue.retain(|(queued, _)| *queued != id);
         }
         if account.response == Response::Queued {
@@ -256,7 +256,7 @@ impl Memory {
         };
         let limit = free.max(allowance.saturating_sub(pending));
         if limit == 0 {
-            account.is_reserving = true;
+            account.awaits_input_memory = true;
             // A TLS record can be longer than the request that it completes.
             let record = if tls.input > 0 {
                 UNDECLARED_BYTES_MAX
@@ -306,7 +306,7 @@ impl Memory {
         let held = [
             (
                 account.shared.saturating_sub(KEPT_BYTES_MAX) + account.reserved,
-                !self.input_queue.is_empty() && !account.is_reserving,
+                !self.input_queue.is_empty() && !account.awaits_input_memory,
             ),
             (account.output, self.waiting() > 0 && self.is_output_full()),
         ];

@@ -14,7 +14,7 @@
 //! | `../work.rs` | the unit of work, and the budgets that keep a turn short |
 //! | `table.rs`, `queues.rs` | the slab, and the queues in which connections wait |
 //! | `../session/mod.rs` | its header lists what the loop asks of a session |
-//! | `connection.rs`, `readiness.rs` | one socket, and the way to its read and write buffers |
+//! | `connection/`, `readiness.rs` | one socket, and the way to its read and write buffers |
 //! | `server/input.rs`, `load.rs` | which connections are read |
 //! | `server/bulk.rs` | how connections that send a lot are kept from delaying the others |
 //! | `server/flush.rs` | why no response overtakes its sync |
@@ -30,7 +30,8 @@
 //! | memory | `memory.rs`, `server/budgets.rs`, `stall.rs`, `heap.rs` |
 //! | listening | `bind.rs`, `listener.rs`, `control.rs`, `rules.rs`, `options.rs` |
 //! | admission | `refused.rs`, `server/logins.rs` |
-//! | closing | `delivery.rs`, `server/deleted_files.rs`, `server/stop.rs` |
+//! | `ack=auto` | `delivery/auto_commit.rs` |
+//! | closing | `connection/closing.rs`, `delivery/`, `server/deleted_files.rs`, `server/stop.rs` |
 //! | byte streams | `transport.rs`, `socket.rs`, `tls/` |
 
 #![forbid(unsafe_code)]

@@ -13,7 +13,7 @@ pub(super) struct SocketState {
     /// Whether the send buffer may have room.
     pub(super) is_writable: bool,
     /// Whether the peer has closed both directions, or reset the connection.
-    pub(super) is_closed: bool,
+    pub(super) is_hung_up: bool,
     /// Whether the peer has sent urgent data. A read stops there, although more bytes may follow.
     has_urgent_data: bool,
     eof: Eof,
@@ -34,7 +34,7 @@ impl SocketState {
         Self {
             is_readable: false,
             is_writable: true,
-            is_closed: false,
+            is_hung_up: false,
             has_urgent_data: false,
             eof: Eof::NotReported,
         }
@@ -43,7 +43,7 @@ impl SocketState {
     pub(super) fn note_event(&mut self, event: Readiness) {
         self.is_readable |= event.readable || event.read_closed || event.error;
         self.is_writable |= event.writable;
-        self.is_closed |= event.error || event.write_closed;
+        self.is_hung_up |= event.error || event.write_closed;
         self.has_urgent_data |= event.urgent;
         if event.read_closed && self.eof == Eof::NotReported {
             self.eof = Eof::Reported;
@@ -53,9 +53,10 @@ impl SocketState {
     /// Whether a short read has emptied the socket, which saves the read that would block.
     ///
     /// By epoll(7) it has, and further bytes or a later EOF raise a new event. An EOF that was
-    /// already reported raises none, and neither do the bytes after urgent data. Descriptors that
-    /// are passed over a Unix socket also end a read; a client that sends those waits until it
-    /// sends more.
+    /// already reported raises none, and neither do the bytes after urgent data.
+    ///
+    /// One exception is not handled, because no protocol here uses it: a read also stops at file
+    /// descriptors that are passed over a Unix socket. The rest is then read after the next event.
     pub(super) fn is_emptied_by_short_read(&self) -> bool {
         self.eof == Eof::NotReported && !self.has_urgent_data
     }

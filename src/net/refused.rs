@@ -13,7 +13,6 @@ use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::session::Session;
 
-use super::connection::Stage;
 use super::queues::DelayQueue;
 use super::table::Table;
 use super::transport::Transport;
@@ -111,8 +110,8 @@ impl Refused {
                 return false;
             };
             // Over TLS, silence proves nothing: the handshake may have used up the wait.
-            if connection.stream.is_encrypted() || !was_silent && !connection.is_ready_for_input() {
-                connection.stage = Stage::Dead;
+            if connection.socket.is_encrypted() || !was_silent && !connection.is_ready_for_input() {
+                connection.abort();
             } else if connection.is_ready_for_input() {
                 return true;
             } else {

@@ -4,7 +4,7 @@
 //! connections from a queue of *slots*, which are indexes into the slab. Code that changes a
 //! connection calls [`Table::reschedule`], which puts it into the queues for input, flush, output
 //! or close. The server fills the other queues itself, in `defer_responses`, `await_page_cache` and
-//! `watch_auto_commits`.
+//! `AutoCommits::watch`.
 //!
 //! Poll reports each change of a socket only once. So a connection that is in no queue is not
 //! visited again until its peer acts, and a missing `reschedule` makes it hang.

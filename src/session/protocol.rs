@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 
 use crate::api::{ApiError, Now};
+use crate::broker::ConsumeId;
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::{First, Refusal, Status, first_line};
@@ -94,13 +95,6 @@ impl<F: Fs> Session<F> {
         }
     }
 
-    pub(crate) fn lines_mut(&mut self) -> Option<&mut line::Client> {
-        match &mut self.speaks {
-            Speaks::Lines(requests) => Some(&mut requests.client),
-            _ => None,
-        }
-    }
-
     /// Writes its row of `/api/clients`.
     fn describe(&self, row: &mut json::Object<'_>) {
         let (protocol, names) = match &self.speaks {
@@ -124,6 +118,18 @@ impl<F: Fs> Session<F> {
     /// committed once they are delivered.
     pub(crate) fn has_pending_auto_commits(&self) -> bool {
         self.lines().is_some_and(line::Client::has_receipts)
+    }
+
+    /// Removes the oldest pending auto-commit if its records lie within the first `delivered_bytes`
+    /// of the output. Returns its CONSUME, its partition and the offset to commit.
+    pub(crate) fn pop_auto_commit(
+        &mut self,
+        delivered_bytes: u64,
+    ) -> Option<(ConsumeId, u32, i64)> {
+        match &mut self.speaks {
+            Speaks::Lines(requests) => requests.client.next_receipt(delivered_bytes),
+            _ => None,
+        }
     }
 
     /// Refuses the connection, with the reason. [`Session::send_refusal`] follows, at the latest when the peer's protocol is known.

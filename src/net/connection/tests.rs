@@ -6,10 +6,12 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream as StdTcpStream};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::Path;
+use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use socket2::{Domain, SockRef, Socket as RawSocket, Type};
 
+use super::input::ReadOutcome;
 use super::*;
 use crate::api::{ConnectionId, Now};
 use crate::broker::{Broker, Settings};
@@ -17,7 +19,11 @@ use crate::clock::ManualClock;
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
 use crate::net::socket::Socket;
+use crate::outbox::Progress;
 use crate::protocol::line::{Limits, LineCodec};
+use crate::session::Turn;
+use crate::session::input::ReadBuffer;
+use crate::work;
 
 /// A connection whose socket may have bytes, and its peer.
 fn pair() -> (Connection<FaultFs<MemFs>, Socket>, StdUnixStream) {
@@ -38,7 +44,10 @@ fn a_socket_found_empty_is_read_again_only_after_an_event() {
     let (mut connection, mut peer) = pair();
     let mut buffer = ReadBuffer::new();
     assert!(connection.is_ready_for_input());
-    assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), None);
+    assert_eq!(
+        connection.read(&mut buffer, usize::MAX).unwrap(),
+        ReadOutcome::Nothing
+    );
     assert!(
         !connection.is_ready_for_input(),
         "it would be asked in every turn"
@@ -50,7 +59,10 @@ fn a_socket_found_empty_is_read_again_only_after_an_event() {
     )
     .unwrap();
     connection.assume_readable();
-    assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), Some(5));
+    assert_eq!(
+        connection.read(&mut buffer, usize::MAX).unwrap(),
+        ReadOutcome::Bytes(5)
+    );
     assert!(
         !connection.is_ready_for_input(),
         "a short read has emptied it"
@@ -70,7 +82,7 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
     let mut connection = connection(Socket::Tcp(mio::net::TcpStream::from_std(ours)));
     let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(8));
     connection
-        .stream
+        .socket
         .inner
         .register(poll.registry(), Token(0))
         .unwrap();
@@ -81,12 +93,11 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
         assert!(!events.is_empty(), "{bytes} bytes, and no event for more");
         events
             .iter()
-            .for_each(|event| connection.note_event(event.into()));
-        while connection.socket.is_readable {
-            bytes += connection
-                .read(&mut buffer, usize::MAX)
-                .unwrap()
-                .unwrap_or(0);
+            .for_each(|event| connection.handle_event(event.into()));
+        while connection.readiness.is_readable {
+            if let ReadOutcome::Bytes(len) = connection.read(&mut buffer, usize::MAX).unwrap() {
+                bytes += len;
+            }
         }
     }
 }
@@ -109,7 +120,7 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         let mut connection = connection(Socket::Tcp(mio::net::TcpStream::from_std(ours)));
         let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(8));
         connection
-            .stream
+            .socket
             .inner
             .register(poll.registry(), Token(0))
             .unwrap();
@@ -132,8 +143,8 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
             poll.poll(&mut events, Some(wait)).unwrap();
             events
                 .iter()
-                .for_each(|event| connection.note_event(event.into()));
-            while connection.stage == Stage::Lingering && connection.socket.is_readable {
+                .for_each(|event| connection.handle_event(event.into()));
+            while connection.stage == Stage::Lingering && connection.readiness.is_readable {
                 connection.discard_input(&mut buffer);
             }
             !events.is_empty()

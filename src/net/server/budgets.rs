@@ -1,7 +1,6 @@
 //! The server's budgets for memory and work, and the connections that wait for memory.
 
 use crate::fs::Fs;
-use crate::net::connection::Stage;
 use crate::net::stall::CHECK_INTERVAL;
 use crate::net::transport::Transport;
 
@@ -43,7 +42,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(super) fn grant_memory(&mut self) {
         while let Some((id, bytes)) = self.table.memory.next_reservation() {
             if let Some((slot, connection, memory)) = self.table.find_with_memory(id) {
-                connection.account.is_reserving = false;
+                connection.account.awaits_input_memory = false;
                 memory.set_reserved(&mut connection.account, bytes);
                 self.table.reschedule(slot);
             }
@@ -77,7 +76,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                     }
                     let gate = &mut self.broker.gate(self.now);
                     connection.session.list_refusal("STALLED", reason, gate);
-                    connection.stage = Stage::Dead;
+                    connection.abort();
                 }
             });
         }

@@ -7,7 +7,6 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use crate::fs::Fs;
-use crate::net::connection::Stage;
 use crate::net::stall::CHECK_INTERVAL;
 use crate::net::transport::Transport;
 
@@ -62,14 +61,15 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         }
         self.table.update_all(|connection, _| {
-            let mut ranges = connection.session.outbox().file_ranges();
-            if ranges.any(|range| overdue.contains(&Rc::as_ptr(&range.file).addr())) {
+            let outbox = connection.session.outbox();
+            let is_overdue = outbox.file_ranges().any(|range| overdue.contains(&Rc::as_ptr(&range.file).addr()));
+            if is_overdue {
                 log::warn!(
                     "peer={} is disconnected: its unread response has kept a deleted file on the disk for {} s",
                     connection.peer,
                     READ_TIMEOUT.as_secs()
                 );
-                connection.stage = Stage::Dead;
+                connection.abort();
             }
         });
     }

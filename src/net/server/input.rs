@@ -93,7 +93,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         connection.limit_responses(memory);
         self.buffer.received_bytes = 0;
         if !self.tls.must_postpone_read(connection) {
-            let was_handshaking = connection.stream.is_handshaking();
+            let was_handshaking = connection.socket.is_handshaking();
             connection.read_input(&mut self.buffer, memory, &mut turn);
             self.tls
                 .track_handshake(connection, was_handshaking, &mut turn);

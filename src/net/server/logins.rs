@@ -73,7 +73,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                     connection.peer
                 );
             }
-            connection.close_now(&mut self.buffer);
+            connection.discard_input_and_abort(&mut self.buffer);
             self.table.reschedule(slot);
             excess = excess.saturating_sub(bytes);
         }
@@ -117,7 +117,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             if needs_login(table, id)
                 && let Some((slot, connection)) = table.find(id)
             {
-                connection.close_now(&mut self.buffer);
+                connection.discard_input_and_abort(&mut self.buffer);
                 table.reschedule(slot);
             }
         }

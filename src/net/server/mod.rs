@@ -34,7 +34,9 @@ use self::logins::LOGIN_TIMEOUT;
 use self::slow_disk::SlowDisk;
 use self::stop::Stop;
 use self::wakeups::Wakeups;
-use super::delivery::{DeliveryChecks, commit_delivered};
+#[cfg(test)]
+use super::connection::Stage;
+use super::delivery::{AutoCommits, Linger, Silence, commit_delivered};
 use super::queues::DelayQueue;
 use super::refused::{Limit, Refused};
 use super::rules::ListenerRules;
@@ -102,7 +104,9 @@ pub(crate) struct Server<F: Fs, T> {
     cold_retry: Duration,
     /// Memory for the slots that a visit of the output queue skips.
     skipped: Vec<usize>,
-    delivery: DeliveryChecks,
+    auto_commits: AutoCommits,
+    linger: Linger,
+    silence: Silence,
     stall_check: Option<Duration>,
     /// Limits the warnings about connections that were closed for stalling.
     stalled: Warnings,
@@ -134,7 +138,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
             wakeups: Wakeups::default(),
             cold_retry: Duration::ZERO,
             skipped: Vec::new(),
-            delivery: DeliveryChecks::new(),
+            auto_commits: AutoCommits::new(),
+            linger: Linger::new(),
+            silence: Silence::new(),
             stall_check: None,
             stalled: Warnings::default(),
             deleted: DeletedFiles::new(),
@@ -206,7 +212,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Records an event of the connection in `slot`. The next turn acts on it.
     pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
         if let Some(connection) = self.table.get_mut(slot) {
-            connection.note_event(readiness);
+            connection.handle_event(readiness);
             self.table.enqueue(slot);
         }
     }
@@ -236,8 +242,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// Checks the rules that hold between turns.
     pub(crate) fn check_invariants(&self) {
-        use super::connection::Stage;
-
         self.broker.check_invariants();
         self.check_schedule();
         #[cfg(feature = "schemas")]
@@ -258,7 +262,12 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Checks that every connection is in the queues that its state needs, so that none can hang.
     fn check_schedule(&self) {
         self.table.check_queues();
-        self.delivery.check_deadlines(&self.table);
+        for (_, connection) in self.table.connections() {
+            let (id, stage) = (connection.session.id(), connection.stage);
+            let is_sending = stage != Stage::Dead && connection.socket.in_flight_bytes() > 0;
+            assert!(stage != Stage::Lingering || self.linger.checks.contains(id));
+            assert!(!is_sending || self.silence.checks.contains(id));
+        }
     }
 }
 

@@ -76,11 +76,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         let now = self.now;
         let backlog = connection.session.backlog();
-        connection.stream.limit_output(memory.tls_room());
+        connection.socket.limit_output(memory.tls_room());
         let progress = connection.write_output(now.mono);
         let sent = backlog.saturating_sub(connection.session.backlog());
         work::charge(work::CALL + usize::try_from(sent).unwrap_or(0));
-        self.delivery.note_sent(connection, &mut self.broker, now);
+        self.silence.watch(connection.session.id(), now.mono);
+        self.auto_commits
+            .commit_after_send(connection, &mut self.broker, now);
 
         let is_drained = progress == Progress::Drained;
         if is_drained {
@@ -89,7 +91,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if is_drained && connection.session.is_closing() && connection.stage == Stage::Open {
             connection.shut_down(now.mono);
             if connection.stage == Stage::Lingering {
-                self.delivery.linger.push(connection.session.id(), now.mono);
+                self.linger.watch(connection, now.mono);
             }
         } else {
             self.wakeups.try_resume_stream(connection);

@@ -34,11 +34,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let handshake = self.tls.handshake_deadline();
         // Input: a connection above the limit has not revealed its protocol in time.
         let over_limit = self.refused_connections.next_deadline();
-        // Input and close: `ack=auto` consumers, or a stop, wait for bytes to be delivered.
-        let interval = self
-            .delivery
-            .poll_interval(&self.table, self.stop.is_some());
-        let delivery = interval.map(|interval| self.turn_end + interval);
+        // Close and input: a stop, or else `ack=auto` consumers, wait for bytes to be delivered.
+        let sleep_limit = self.linger.sleep_limit(self.stop.is_some());
+        let sleep_limit = sleep_limit.or_else(|| self.auto_commits.sleep_limit(&self.table));
+        let delivery = sleep_limit.map(|limit| self.turn_end + limit);
         // Flush: the policy has changed, a password check may be over, or a client's pause ends.
         let security = self.broker.security_deadline();
         // Flush: a peer has not logged in in time.
@@ -55,9 +54,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // Close: unread responses may have kept a deleted file open for too long.
         let deleted = self.deleted.next_check;
         // Close: a finished connection is checked for whether its output has been delivered.
-        let linger = self.delivery.linger.next_deadline();
+        let linger = self.linger.checks.next_deadline();
         // Close: a peer with bytes in flight is checked for silence.
-        let silence = self.delivery.silence.next_deadline();
+        let silence = self.silence.checks.next_deadline();
         // After the turn: a stop gives up on the remaining connections.
         let stop = self.stop.as_ref().map(Stop::deadline);
         earliest(&[

@@ -81,9 +81,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         self.broker
             .set_connections(self.table.active_count() as u64);
-        // Commits the records that have reached `ack=auto` consumers (`delivery.rs`).
-        self.delivery
-            .auto_commit(&mut self.table, &mut self.broker, now);
+        // Commits the records that have reached `ack=auto` consumers (`delivery/`).
+        self.auto_commits
+            .commit_queued(&mut self.table, &mut self.broker, now);
         self.serve_input_queue();
     }
 
@@ -142,15 +142,15 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.check_stalls();
         self.check_deleted_files();
         // Finished connections that linger until their output is delivered, and peers whose
-        // machines no longer respond (`delivery.rs`). A stop waits longer while bytes arrive.
+        // machines no longer respond (`delivery/`). A stop waits longer while bytes arrive.
         let is_stopping = self.stop.is_some();
         let has_delivered =
-            self.delivery
-                .close_lingering(&mut self.table, &mut self.buffer, now, is_stopping);
+            self.linger
+                .close_delivered(&mut self.table, &mut self.buffer, now, is_stopping);
         if has_delivered {
             self.extend_stop();
         }
-        self.delivery.drop_silent(&mut self.table, now);
+        self.silence.drop_silent(&mut self.table, now);
         self.remove_dead();
         // This is last, to pass on the memory that output and removals have freed (`budgets.rs`).
         self.grant_memory();

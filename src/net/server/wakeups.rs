@@ -172,8 +172,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         // If it came here with a grant, it has had its chance to use that.
         connection.account.end_response_grant();
-        self.delivery
-            .watch_auto_commits(&mut self.table, slot, self.now.mono);
+        self.auto_commits
+            .watch(&mut self.table, slot, self.now.mono);
         self.table.reschedule(slot);
     }
 }

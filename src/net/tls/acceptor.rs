@@ -8,7 +8,7 @@ use crate::api::Now;
 use crate::broker::{Broker, NeedsTls};
 use crate::clock::Warnings;
 use crate::fs::Fs;
-use crate::net::connection::{Connection, Stage};
+use crate::net::connection::Connection;
 use crate::net::queues::DelayQueue;
 use crate::net::rules::{ListenerRules, Plaintext};
 use crate::net::table::Table;
@@ -93,7 +93,7 @@ impl Acceptor {
             return;
         };
         connection
-            .stream
+            .socket
             .offer_tls(Rc::clone(files), rules.skips_client_certificate);
         let needs_tls = match rules.plaintext {
             Plaintext::Any => NeedsTls::No,
@@ -126,10 +126,10 @@ impl Acceptor {
         self.steps = 0;
         while let Some(id) = self.handshakes.pop_due(now) {
             if let Some((slot, connection)) = table.find(id)
-                && connection.stream.is_handshaking()
+                && connection.socket.is_handshaking()
             {
                 self.log_failure(connection, "the handshake timed out", now);
-                connection.stage = Stage::Dead;
+                connection.abort();
                 table.reschedule(slot);
             }
         }
@@ -142,8 +142,8 @@ impl Acceptor {
         &self,
         connection: &Connection<impl Fs, impl Transport>,
     ) -> bool {
-        let stream = &connection.stream;
-        self.steps >= STEPS_PER_TURN && (stream.is_handshaking() || stream.is_undecided())
+        let socket = &connection.socket;
+        self.steps >= STEPS_PER_TURN && (socket.is_handshaking() || socket.is_undecided())
     }
 
     /// Follows each [`Connection::read_input`]. If that was a step of a handshake, this counts it,
@@ -156,9 +156,9 @@ impl Acceptor {
         turn: &mut Turn<'_, F>,
     ) {
         let now = turn.gate.now().mono;
-        let has_begun = !was_handshaking && connection.stream.is_handshaking();
+        let has_begun = !was_handshaking && connection.socket.is_handshaking();
         self.steps += usize::from(was_handshaking || has_begun);
-        if let Some(cause) = connection.stream.take_tls_failure() {
+        if let Some(cause) = connection.socket.take_tls_failure() {
             self.log_failure(connection, &cause, now);
             connection
                 .session

@@ -1,0 +1,149 @@
+//! Commits the offsets of `ack=auto` consumers.
+//!
+//! `ack=auto` is an option of the text protocol's CONSUME, and has nothing to do with Kafka's
+//! `acks` or `enable.auto.commit`. Such a consumer acknowledges nothing: the broker commits a
+//! record once it is delivered. Until then, the connection is in the table's `auto_commit` queue.
+
+use std::time::Duration;
+
+use crate::api::Now;
+use crate::broker::Broker;
+use crate::fs::Fs;
+use crate::net::connection::{Connection, Stage};
+use crate::net::table::Table;
+use crate::net::transport::Transport;
+
+/// How many consumers are checked in one turn.
+const CHECKS_PER_TURN: usize = 16;
+
+/// The bounds of [`AutoCommits::sleep`].
+const SLEEP_MIN: Duration = Duration::from_millis(1);
+const SLEEP_MAX: Duration = Duration::from_millis(100);
+
+/// When a partition moves to another consumer, its new owner waits for the records that are in
+/// flight to the old one. After this long without a delivery to the old one, that wait ends.
+const REVOCATION_WAIT_MAX: Duration = Duration::from_mins(1);
+
+/// Every turn checks some of the queued consumers. An idle loop must wake up to do that.
+#[derive(Debug)]
+pub(in crate::net) struct AutoCommits {
+    /// How long poll may sleep while consumers are queued. Each turn that commits nothing doubles
+    /// it, up to [`SLEEP_MAX`].
+    sleep: Duration,
+}
+
+impl AutoCommits {
+    pub(in crate::net) fn new() -> Self {
+        Self { sleep: SLEEP_MIN }
+    }
+
+    /// How long poll may sleep; `None` if no consumer waits for a delivery.
+    pub(in crate::net) fn sleep_limit(
+        &self,
+        table: &Table<impl Fs, impl Transport>,
+    ) -> Option<Duration> {
+        (!table.queues.auto_commit.is_empty()).then_some(self.sleep)
+    }
+
+    /// Queues a connection if its output has records to commit.
+    pub(in crate::net) fn watch(
+        &mut self,
+        table: &mut Table<impl Fs, impl Transport>,
+        slot: usize,
+        now: Duration,
+    ) {
+        if !table.queues.auto_commit.contains(slot)
+            && let Some(connection) = table.get_mut(slot)
+            && connection.session.has_pending_auto_commits()
+        {
+            connection.delivery.restart_idle_time(now);
+            table.queues.auto_commit.push(slot);
+            self.sleep = SLEEP_MIN;
+        }
+    }
+
+    /// Commits what a send has delivered at once, as it does to a peer on this machine.
+    #[inline]
+    pub(in crate::net) fn commit_after_send<F: Fs>(
+        &mut self,
+        connection: &mut Connection<F, impl Transport>,
+        broker: &mut Broker<F>,
+        now: Now,
+    ) {
+        if commit_delivered(connection, broker, now) {
+            self.sleep = SLEEP_MIN;
+        }
+    }
+
+    /// Commits the delivered records of the next few queued consumers, round robin.
+    #[inline]
+    pub(in crate::net) fn commit_queued<F: Fs>(
+        &mut self,
+        table: &mut Table<F, impl Transport>,
+        broker: &mut Broker<F>,
+        now: Now,
+    ) {
+        if table.queues.auto_commit.is_empty() {
+            return;
+        }
+        let mut has_committed = false;
+        for _ in 0..table.queues.auto_commit.len().min(CHECKS_PER_TURN) {
+            let Some(slot) = table.queues.auto_commit.pop() else {
+                break;
+            };
+            let Some(connection) = table.get_mut(slot) else {
+                continue;
+            };
+            has_committed |= commit_delivered(connection, broker, now);
+            if connection.session.has_pending_auto_commits() {
+                end_revocation_wait_if_idle(connection, broker, now.mono);
+                table.queues.auto_commit.push(slot);
+            } else if connection.stage == Stage::Lingering {
+                // If the peer has sent EOF, only these commits kept the connection open. Reading
+                // that EOF again ends it.
+                connection.assume_readable();
+                table.reschedule(slot);
+            }
+        }
+        self.sleep = if has_committed {
+            SLEEP_MIN
+        } else {
+            (2 * self.sleep).min(SLEEP_MAX)
+        };
+    }
+}
+
+/// Commits the `ack=auto` records that have been delivered. Returns whether there were any.
+pub(in crate::net) fn commit_delivered<F: Fs>(
+    connection: &mut Connection<F, impl Transport>,
+    broker: &mut Broker<F>,
+    now: Now,
+) -> bool {
+    if !connection.session.has_pending_auto_commits() {
+        return false;
+    }
+    let id = connection.session.id();
+    let delivered_bytes = connection.delivered_bytes();
+    let mut has_committed = false;
+    while let Some((consume, partition, next_offset)) =
+        connection.session.pop_auto_commit(delivered_bytes)
+    {
+        // This commits `next_offset` for the group of that CONSUME.
+        broker.taken(id, consume, partition, next_offset, now);
+        has_committed = true;
+    }
+    has_committed
+}
+
+/// After [`REVOCATION_WAIT_MAX`] without a delivery to this consumer, lets the new owners of its
+/// former partitions start.
+fn end_revocation_wait_if_idle<F: Fs>(
+    connection: &mut Connection<F, impl Transport>,
+    broker: &mut Broker<F>,
+    now: Duration,
+) {
+    let delivered_bytes = connection.delivered_bytes();
+    if connection.delivery.update_idle_time(delivered_bytes, now) >= REVOCATION_WAIT_MAX {
+        broker.give_up(connection.session.id());
+    }
+}
