@@ -203,13 +203,11 @@ impl<F: Fs> Session<F> {
         self.flow.is_full &= self.outbox.len() > self.backlog_max() / 2;
     }
 
-    /// Whether its stream must pause, because the peer has too much unread output or is over its
-    /// quota. For a quota, this also has the broker time the pause. The client may still
-    /// acknowledge.
-    pub(crate) fn must_pause_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
-        let (is_streaming, is_behind) = (self.is_streaming(), self.is_stream_behind());
+    /// If the peer is over its quota for consuming, has the broker time a pause of its stream, and
+    /// returns true. The client may still acknowledge.
+    pub(crate) fn throttle_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
         let mut caller = gate.caller(&mut self.identity);
-        is_streaming && (is_behind || !caller.quota_wait(Direction::Consume, "").is_zero())
+        !caller.quota_wait(Direction::Consume, "").is_zero()
     }
 
     /// Whether it is open, and has nothing to do but wait for the rest of a request.

@@ -15,7 +15,7 @@
 //! | [`Session::needs_more_bytes`] | reads the socket, and calls [`Session::receive`] |
 //! | [`Session::has_runnable_request`] | calls [`Session::go_on`], which needs no new bytes |
 //! | [`Session::awaits_flush`] | calls [`Session::flushed`] after the broker's flush |
-//! | [`Session::awaits_wakeup()`] | calls [`Session::wake`] when the broker names the connection |
+//! | [`Session::awaits_wakeup()`] | calls [`Session::wake`] when the broker reports it as ready |
 //! | [`Session::has_withheld_response`] | queues the connection for memory (`net/memory.rs`) |
 //! | [`Session::backlog`] is not 0 | sends the outbox, unless [`Session::is_output_delayed`] |
 //!
@@ -262,7 +262,8 @@ impl<F: Fs> Session<F> {
         self.has_peer_eof
     }
 
-    fn is_streaming(&self) -> bool {
+    /// Whether it has a TAIL or CONSUME in progress.
+    pub(crate) fn is_streaming(&self) -> bool {
         self.lines().is_some_and(Protocol::is_streaming)
     }
 
@@ -271,7 +272,8 @@ impl<F: Fs> Session<F> {
         self.backlog() <= self.backlog_bytes_max.min(STREAM_BACKLOG_BYTES) / 2
     }
 
-    fn is_stream_behind(&self) -> bool {
+    /// Whether so much output is queued that a stream must pause.
+    pub(crate) fn is_stream_behind(&self) -> bool {
         self.backlog() > self.backlog_bytes_max.min(STREAM_BACKLOG_BYTES)
     }
 

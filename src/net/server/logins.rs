@@ -33,11 +33,18 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.table.reschedule(slot);
     }
 
-    /// Runs before waiting readers get records, so that none gets any after its permission is revoked.
-    pub(super) fn enforce_security(&mut self) {
+    /// Applies a changed policy to the open connections.
+    #[inline]
+    pub(super) fn apply_policy_change(&mut self) {
         if self.broker.take_policy_change() {
             self.recheck_all();
         }
+    }
+
+    /// Resumes the connections whose wait for a quota, a password check or an injected delay is
+    /// over.
+    #[inline]
+    pub(super) fn end_pauses(&mut self) {
         while let Some(id) = self.broker.next_unpaused(self.now) {
             if let Some((slot, connection)) = self.table.find(id) {
                 connection.session.resume_after(Event::Unpause);
@@ -45,6 +52,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 self.table.reschedule(slot);
             }
         }
+    }
+
+    /// Disconnects peers without a login that take too long, are too many, or hold too much memory.
+    #[inline]
+    pub(super) fn limit_unauthenticated(&mut self) {
         self.drop_unauthenticated();
         self.limit_unauthenticated_memory();
     }

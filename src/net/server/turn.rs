@@ -96,8 +96,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.flush_broker();
         self.respond_after_flush();
         // This precedes the wakeups, so that a reader whose permission was revoked gets no more
-        // records (`logins.rs`).
-        self.enforce_security();
+        // records. It and the next two steps are in `logins.rs`.
+        self.apply_policy_change();
+        self.end_pauses();
+        self.limit_unauthenticated();
     }
 
     /// Passes what the flush has published to waiting sessions (`wakeups.rs`), and lets the broker

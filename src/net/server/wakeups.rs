@@ -1,30 +1,29 @@
 //! Runs the sessions that wait for the broker: long polls, other waiting requests, and streams.
 //!
 //! A *stream* is a TAIL or a CONSUME, which is sent records without asking for each. When records
-//! arrive or a wait times out, the broker names the connection, and this file has its session
+//! arrive or a wait times out, the broker reports the connection, and this file has its session
 //! encode the response or the next records. That is a *wakeup*.
 //!
 //! One append can wake thousands of sessions, and a lagging stream always has more to send. So
-//! wakeups have a *budget*, a limit on what they produce in one turn. The broker names a connection
-//! only once for each change, so the loop must remember a session that had to stop early. Such a
-//! session returns through the `retries` queue:
+//! wakeups have a *budget*, a limit on what they produce in one turn. The broker reports a
+//! connection only once for each change, so the loop must remember a session that had to stop
+//! early. Such a session returns through the `retries` queue:
 //!
-//! | It stopped because | It joins `retries` |
-//! |---|---|
-//! | the budget was spent | at once |
-//! | memory for output is short | when it is granted memory (`Server::grant_memory`) |
-//! | its stream's peer has too much unread output | after a send (`Server::send`) |
-//! | its stream is over its quota | when the broker ends that wait (`Server::enforce_security`) |
-//!
-//! In the last two cases the stream is *paused*, and [`Wakeups::try_resume_stream`] resumes it.
+//! | [`Halt`] | Cause | It joins `retries` |
+//! |---|---|---|
+//! | `BudgetSpent` | this turn has woken enough | at once |
+//! | `OutOfMemory` | memory for output is short | when it gets some (`Server::grant_memory`) |
+//! | `StreamPaused` | the peer has too much unread output | after a send (`Server::send`) |
+//! | `StreamPaused` | the peer is over its quota | when that wait ends (`Server::end_pauses`) |
 
 use std::collections::VecDeque;
 
-use crate::api::ConnectionId;
+use crate::api::{ConnectionId, Now};
+use crate::broker::Broker;
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
 use crate::net::transport::Transport;
-use crate::session::{Turn, Woken};
+use crate::session::{Session, Turn, Woken};
 use crate::work;
 
 use super::Server;
@@ -39,8 +38,18 @@ const BYTES_PER_BUDGET: u64 = 512 * 1024;
 pub(super) struct Wakeups {
     /// The sessions that had to stop during an earlier wakeup, and may continue now.
     retries: VecDeque<ConnectionId>,
-    /// Whether the budget ended before the broker had named all the sessions that are ready.
+    /// Whether the budget ended before the broker had reported all the sessions that are ready.
     broker_has_more: bool,
+}
+
+/// Why a session is not woken again in this turn.
+#[derive(Debug, Clone, Copy)]
+enum Halt {
+    /// It has nothing more to send. The broker reports it again after the next change.
+    Idle,
+    BudgetSpent,
+    OutOfMemory,
+    StreamPaused,
 }
 
 /// What wakeups may still produce. It is spent when any of its three limits is reached.
@@ -97,7 +106,7 @@ impl Wakeups {
 }
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Wakes the sessions that the broker names, and then the retries.
+    /// Wakes the sessions that the broker reports as ready, and then the retries.
     ///
     /// Each of the two groups has a budget of its own. Lagging streams can fill `retries` in every
     /// turn, and must not make a long poll miss its deadline.
@@ -128,7 +137,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.shared.tail_lines.end_turn();
     }
 
-    /// Wakes one session repeatedly, until it has nothing more to send or must stop.
+    /// Wakes one session repeatedly until it must halt, and arranges for its return.
     fn wake(&mut self, id: ConnectionId, budget: &mut WakeBudget) {
         let Some((slot, connection, memory)) = self.table.find_with_memory(id) else {
             return;
@@ -136,46 +145,78 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // The session may have responded since it was queued. It then needs no wakeup or memory.
         if connection.session.awaits_wakeup() {
             connection.limit_responses(memory);
-            let session = &mut connection.session;
-            while session.awaits_wakeup() && connection.stage == Stage::Open {
-                let must_pause = session.must_pause_stream(&mut self.broker.gate(self.now));
-                let is_held_back = must_pause || session.is_blocked_on_memory();
-                // A notice tells a consumer that its partitions have changed or its CONSUME has
-                // ended. It is never held back, because other members of the group wait for it.
-                if is_held_back && !self.broker.has_notice(id) {
-                    // It resumes after a send, after its quota's wait, or when memory is free.
-                    connection.is_stream_paused |= must_pause;
-                    break;
+            let halt = loop {
+                if let Some(halt) = check_halt(connection, &mut self.broker, self.now, budget) {
+                    break halt;
                 }
-                if budget.is_spent() {
-                    // A later turn resumes it.
-                    self.wakeups.retry(id);
-                    break;
-                }
-                let backlog_before = session.backlog();
-                let woken = session.wake(&mut Turn {
+                let mut turn = Turn {
                     gate: self.broker.gate(self.now),
                     clock: &*self.clock,
                     work: budget.work,
                     shared: &mut self.shared,
-                });
-                budget.spend(session.backlog() - backlog_before);
-                if woken == Woken::Waits {
-                    // It has nothing more for now. The broker names it again after the next change.
-                    break;
+                };
+                if wake_once(&mut connection.session, &mut turn, budget) == Woken::Waits {
+                    break Halt::Idle;
                 }
+            };
+            match halt {
+                Halt::BudgetSpent => self.wakeups.retry(id),
+                Halt::StreamPaused => connection.is_stream_paused = true,
+                Halt::OutOfMemory | Halt::Idle => {}
             }
-            // If records were held back for lack of memory, it now queues for a grant: the right
-            // to one large response (`memory.rs`).
+            // This covers `OutOfMemory`, and also a wakeup that had room for only some records.
             connection.queue_for_response_memory(memory);
             self.shared.recycle_outbox(&mut connection.session);
         }
-        // If it came here with a grant, it has had its chance to use that.
+        // A grant of memory for one large response (`memory.rs`) lasts for one call, even if the
+        // budget allowed no wakeup. A session that still needs one queues for it again.
         connection.account.end_response_grant();
+        // Only wakeups queue the records of a CONSUME, so `ack=auto` begins to wait for them here.
         self.auto_commits
             .watch(&mut self.table, slot, self.now.mono);
         self.table.reschedule(slot);
     }
+}
+
+/// Returns why the session must not be woken now, if there is a reason. For a stream that is over
+/// its quota, this also starts the wait.
+#[inline]
+fn check_halt<F: Fs>(
+    connection: &mut Connection<F, impl Transport>,
+    broker: &mut Broker<F>,
+    now: Now,
+    budget: &WakeBudget,
+) -> Option<Halt> {
+    let session = &mut connection.session;
+    if !session.awaits_wakeup() || connection.stage != Stage::Open {
+        return Some(Halt::Idle);
+    }
+    let must_pause = session.is_streaming()
+        && (session.is_stream_behind() || session.throttle_stream(&mut broker.gate(now)));
+    let backpressure = if must_pause {
+        Some(Halt::StreamPaused)
+    } else {
+        session.is_blocked_on_memory().then_some(Halt::OutOfMemory)
+    };
+    // A notice tells a consumer that its partitions have changed or its CONSUME has ended. It
+    // overrides backpressure, because other members of the group wait for it.
+    if backpressure.is_some() && !broker.has_notice(session.id()) {
+        return backpressure;
+    }
+    budget.is_spent().then_some(Halt::BudgetSpent)
+}
+
+/// Has the session encode its response or the next part of its stream, and charges the budget.
+#[inline]
+fn wake_once<F: Fs>(
+    session: &mut Session<F>,
+    turn: &mut Turn<'_, F>,
+    budget: &mut WakeBudget,
+) -> Woken {
+    let backlog_before = session.backlog();
+    let woken = session.wake(turn);
+    budget.spend(session.backlog() - backlog_before);
+    woken
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::*;
-use crate::api::{Now, Payload, Request, Stretch, Target};
-use crate::broker::{Broker, Settings};
+use crate::api::{Payload, Request, Stretch, Target};
+use crate::broker::Settings;
 use crate::clock::{Clock, ManualClock};
 use crate::fs::fault::FaultFs;
 use crate::fs::mem::MemFs;
