@@ -67,8 +67,11 @@ pub use listener::LISTENERS_MAX;
 pub(crate) use options::ServerOptions;
 pub use server::Limits;
 
-/// How many bytes a connection reads in one turn, about: a millisecond of work, so that other connections wait little, and as many records of 100
-/// bytes as one write takes. Smaller turns cost more for each record; larger ones save nothing.
+/// About how many bytes a connection reads in one turn.
+///
+/// They take about a millisecond to execute, so other connections wait little. As records of 100
+/// bytes, they fill one write to the log. Smaller turns cost more for each record; larger ones save
+/// nothing.
 pub const READ_BUDGET: usize = 3 * input::READ_BYTES;
 
 /// The same where every turn ends with an fdatasync: the more bytes share it, the less each pays.

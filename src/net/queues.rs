@@ -1,4 +1,4 @@
-//! The two kinds of queue in which connections wait: for a phase of the turn, or for a deadline.
+//! Two general queues of connections: one to wait for a phase of the turn, and one for a deadline.
 //!
 //! Both know their members, so pushing a connection twice does nothing, and a connection needs no
 //! flag to prevent that.
@@ -191,7 +191,8 @@ impl DelayQueue {
     }
 }
 
-/// Leaves a later connection of the same slot a member.
+/// Ends the membership of `id`. If a later connection has joined from the same slot, the slot's
+/// record is that connection's, and stays.
 fn end_membership(members: &mut [Option<u32>], id: ConnectionId) {
     if let Some(member) = members.get_mut(slot_of(id)) {
         member.take_if(|generation| *generation == generation_of(id));

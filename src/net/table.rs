@@ -1,13 +1,14 @@
 //! The slab of connections, and the queues of those that have something to do.
 //!
-//! Most connections are idle, so an ordinary turn does not scan the slab. Each phase takes its
-//! connections from a queue of *slots*, which are indexes into the slab. Code that changes a
-//! connection calls [`Table::reschedule`], which puts it into the queues for input, flush, output
-//! or close. The server fills the other queues itself, in `defer_responses`, `await_page_cache` and
+//! Most connections are idle, so an ordinary turn does not scan the slab. The input, flush, output
+//! and close phases each take their connections from a queue of *slots*, which are indexes into the
+//! slab. Code that changes a connection calls [`Table::reschedule`], which puts it into those
+//! queues. The server fills the other queues itself, in `defer_responses`, `await_page_cache` and
 //! `AutoCommits::watch`.
 //!
-//! Poll reports each change of a socket only once. So a connection that is in no queue is not
-//! visited again until its peer acts, and a missing `reschedule` makes it hang.
+//! Poll reports each change of a socket only once. So a connection that is in no queue runs again
+//! only when its peer acts, a deadline passes, or the broker wakes it (`server/wakeups.rs`). A
+//! missing `reschedule` makes it hang.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

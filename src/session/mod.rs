@@ -13,7 +13,7 @@
 //! | If this holds | the loop |
 //! |---|---|
 //! | [`Session::needs_more_bytes`] | reads the socket, and calls [`Session::receive`] |
-//! | [`Session::has_runnable_request`] | calls [`Session::go_on`], which needs no new bytes |
+//! | [`Session::has_runnable_request`] | calls [`Session::go_on`] |
 //! | [`Session::awaits_flush`] | calls [`Session::flushed`] after the broker's flush |
 //! | [`Session::awaits_wakeup()`] | calls [`Session::wake`] when the broker reports it as ready |
 //! | [`Session::has_withheld_response`] | queues the connection for memory (`net/memory.rs`) |

@@ -1,5 +1,8 @@
 //! The server's budgets for memory and work, and the connections that wait for memory.
 
+use std::time::Duration;
+
+use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::net::stall::CHECK_INTERVAL;
 use crate::net::transport::Transport;
@@ -8,6 +11,16 @@ use super::Server;
 
 /// Connections that may retry a response in one turn.
 const GRANTS_PER_TURN: usize = 32;
+
+/// The state for disconnecting peers that stall, or hold memory that others need.
+#[derive(Debug, Default)]
+pub(super) struct Evictions {
+    /// When [`Server::check_stalls`] next looks at all connections; `None` while none can stall.
+    pub(super) stall_check_at: Option<Duration>,
+    /// One rate limit for two warnings: about a stalled peer, and about a peer without a login that
+    /// holds too much memory (`logins.rs`).
+    pub(super) warnings: Warnings,
+}
 
 impl<F: Fs, T: Transport> Server<F, T> {
     /// Sets the memory budget, raised to fit the largest request and response. Returns the value in effect.
@@ -67,11 +80,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Closes stalled connections, if a check is due.
     pub(super) fn check_stalls(&mut self) {
         let now = self.now.mono;
-        if self.stall_check.take_if(|due| *due <= now).is_some() {
+        if self
+            .evictions
+            .stall_check_at
+            .take_if(|due| *due <= now)
+            .is_some()
+        {
             self.table.has_partial_requests = false;
             self.table.update_all(|connection, memory| {
                 if let Some(reason) = connection.check_stall(memory) {
-                    if self.stalled.is_due(now) {
+                    if self.evictions.warnings.is_due(now) {
                         log::warn!("peer={} is disconnected: {reason}", connection.peer);
                     }
                     let gate = &mut self.broker.gate(self.now);
@@ -81,7 +99,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
             });
         }
         if self.table.has_partial_requests || self.table.memory.waiting() > 0 {
-            self.stall_check.get_or_insert(now + CHECK_INTERVAL);
+            self.evictions
+                .stall_check_at
+                .get_or_insert(now + CHECK_INTERVAL);
         }
     }
 }

@@ -47,9 +47,11 @@ const SYNC_POLL: Duration = Duration::from_millis(1);
 pub(super) struct Bulk {
     large_bytes: usize,
     /// Whether a bulk connection was served since the last flush.
-    pub(super) has_unflushed_input: bool,
+    has_unflushed_input: bool,
+    /// Whether a bulk connection needs its results from the very next flush (rule 2 in `flush.rs`).
+    pub(super) must_end_deferral: bool,
     /// When another connection last had input.
-    last_other: Option<Duration>,
+    other_input_at: Option<Duration>,
 }
 
 impl Bulk {
@@ -57,13 +59,22 @@ impl Bulk {
         Self {
             large_bytes: LARGE_INPUT_BYTES,
             has_unflushed_input: false,
-            last_other: None,
+            must_end_deferral: false,
+            other_input_at: None,
         }
+    }
+
+    /// Clears what was waiting for the next flush.
+    #[inline]
+    pub(super) fn reset_after_flush(&mut self) {
+        self.has_unflushed_input = false;
+        self.must_end_deferral = false;
     }
 
     /// Whether another connection has had input recently.
     fn has_others(&self, now: Duration) -> bool {
-        self.last_other.is_some_and(|at| now < at + SLICING_TIME)
+        self.other_input_at
+            .is_some_and(|at| now < at + SLICING_TIME)
     }
 
     /// Decides whether a connection counts as a bulk connection, after an input of so many bytes.
@@ -74,7 +85,7 @@ impl Bulk {
         } else if load.is_bulk() {
             load.bulk_inputs -= 1;
         } else {
-            self.last_other = Some(now);
+            self.other_input_at = Some(now);
         }
     }
 }

@@ -20,14 +20,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct DeletedFiles<T> {
     /// Each with the deadline of its readers.
     files: Vec<(Duration, Weak<T>)>,
-    pub(super) next_check: Option<Duration>,
+    pub(super) next_check_at: Option<Duration>,
 }
 
 impl<T> DeletedFiles<T> {
     pub(super) fn new() -> Self {
         Self {
             files: Vec::new(),
-            next_check: None,
+            next_check_at: None,
         }
     }
 }
@@ -38,20 +38,27 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(super) fn check_deleted_files(&mut self) {
         let now = self.now.mono;
         while let Some(file) = self.broker.next_recalled_file() {
-            self.deleted.files.push((now + READ_TIMEOUT, file));
-            self.deleted.next_check.get_or_insert(now + READ_TIMEOUT);
+            self.deleted_files.files.push((now + READ_TIMEOUT, file));
+            self.deleted_files
+                .next_check_at
+                .get_or_insert(now + READ_TIMEOUT);
         }
-        if self.deleted.next_check.is_some_and(|due| due <= now) {
+        if self
+            .deleted_files
+            .next_check_at
+            .is_some_and(|due| due <= now)
+        {
             self.close_overdue_readers(now);
         }
     }
 
     #[cold]
     fn close_overdue_readers(&mut self, now: Duration) {
-        let files = &mut self.deleted.files;
+        let files = &mut self.deleted_files.files;
         // An overdue file stays listed while it is open: a pending request may queue its range later.
         files.retain(|(_, file)| file.strong_count() > 0);
-        self.deleted.next_check = files.first().map(|&(due, _)| due.max(now + CHECK_INTERVAL));
+        self.deleted_files.next_check_at =
+            files.first().map(|&(due, _)| due.max(now + CHECK_INTERVAL));
         let overdue: HashSet<usize> = files
             .iter()
             .take_while(|(due, _)| *due <= now)

@@ -11,12 +11,14 @@
 //!
 //! # Rule 2: a bulk connection waits until no append is deferred
 //!
-//! A *bulk* connection sends a lot at once, as a backfill does (`bulk.rs`), and syncing its appends
-//! would delay every other client. So the broker may *defer* them: it leaves them out of the next
-//! flushes, and syncs them in the background (`broker/write/deferred.rs`). They have no result yet,
-//! so the connection waits in the `deferred_flush` queue, which rule 1 does not look at. Some turns
-//! later, one flush takes all deferred appends, which *ends the deferral*. [`Server::flush_broker`]
-//! then moves the connections to the `flush` queue, and rule 1 applies.
+//! A *bulk* connection sends a lot at once, as a backfill does (`bulk.rs`). Under `--fsync always`,
+//! syncing its appends would delay every other client. So the broker may *defer* them: it leaves
+//! them out of the next flushes, and syncs them in the background (`broker/write/deferred.rs`).
+//! Some turns later, one flush takes all deferred appends, which *ends the deferral*.
+//!
+//! Until then they have no result, so the connection waits in the `deferred_flush` queue, which
+//! rule 1 does not look at. After any flush that leaves nothing deferred, it moves to the `flush`
+//! queue, and rule 1 applies. Under the other `--fsync` policies, that is the very next flush.
 //!
 //! # Rule 3: other output waits for its turn's flush
 //!
@@ -34,30 +36,28 @@
 
 use crate::broker::Deferral;
 use crate::fs::Fs;
+use crate::net::connection::Connection;
 use crate::net::transport::Transport;
 use crate::session::Turn;
 use crate::work::Budget;
 
 use super::Server;
 
+// The flush itself, and rule 1.
 impl<F: Fs, T: Transport> Server<F, T> {
     /// Runs the broker's flush, which makes the appends durable, except for bulk appends that stay
     /// deferred.
     #[inline]
     pub(super) fn flush_broker(&mut self) {
-        self.broker.flush_deferring(self.deferral(), &*self.clock);
-        self.must_end_deferral = false;
-        self.bulk.has_unflushed_input = false;
+        self.broker
+            .flush_deferring(self.choose_deferral(), &*self.clock);
+        self.bulk.reset_after_flush();
         if !self.broker.has_deferred() {
-            while let Some(slot) = self.table.queues.deferred_flush.pop() {
-                // Its session awaits a flush, and it has just left `deferred_flush`. So this puts
-                // it into the `flush` queue.
-                self.table.enqueue(slot);
-            }
+            self.release_deferred_connections();
         }
     }
 
-    /// Rule 1: lets the requests that waited for the flush encode their results. If a request needs
+    /// Lets the requests that waited for the flush encode their results. If a request needs
     /// a further flush, its connection joins the queue again, for the next turn.
     pub(super) fn respond_after_flush(&mut self) {
         let mut turn = Turn {
@@ -75,35 +75,32 @@ impl<F: Fs, T: Transport> Server<F, T> {
             }
         }
     }
+}
 
-    /// Rule 2: puts a connection that awaits a flush after bulk input into the `deferred_flush`
-    /// queue. In two cases it cannot wait there for long, and the next flush must end the deferral:
-    ///
-    /// - It has stopped being a bulk connection, so it is due a prompt response like any other.
-    /// - It awaits more than the results of appends, such as that of an offset commit. A commit is
-    ///   never deferred, and the broker keeps no result for it. The session infers the result from
-    ///   the broker's state after the flush, which a later turn may change.
+// Rule 2.
+impl<F: Fs, T: Transport> Server<F, T> {
+    /// Puts a connection that awaits a flush after bulk input into the `deferred_flush` queue. If
+    /// it cannot wait there for several turns, the next flush will end the deferral.
     pub(super) fn defer_responses(&mut self, slot: usize) {
         let Some(connection) = self.table.get(slot) else {
             return;
         };
-        self.must_end_deferral |=
-            !connection.load.is_bulk() || !connection.session.awaits_only_appends();
-        // It is in the `flush` queue already if a request began to wait for the next flush during
-        // this turn's flush or wakeups. It can stay there without breaking rule 2: an append never
-        // begins to wait in those phases, so this is the second case, and the deferral ends.
+        self.bulk.must_end_deferral |= !can_wait_for_deferral(connection);
+        // A connection waits in only one of the two queues. It is in `flush` already if one flush
+        // was not enough for a request, such as the end of a transaction with markers to write.
+        // Such a request is not an append, so `must_end_deferral` is set, and rule 2 holds.
         if !self.table.queues.flush.contains(slot) {
             self.table.queues.deferred_flush.push(slot);
         }
     }
 
     /// What this flush may do with deferred appends.
-    fn deferral(&self) -> Deferral {
-        if !self.broker.has_deferred() || self.must_end_deferral || self.stop.is_some() {
-            // `End` is the ordinary flush, which takes every append.
+    fn choose_deferral(&self) -> Deferral {
+        if !self.broker.has_deferred() || self.bulk.must_end_deferral || self.stop.is_some() {
+            // The ordinary flush: nothing is deferred, or nothing may stay deferred.
             Deferral::End
         } else if self.table.queues.bulk_input.is_empty() || self.is_tick_due() {
-            // No more bulk input is ready, or background work waits for the deferral to end.
+            // No more bulk input is ready, or the broker's tick waits for the deferral to end.
             Deferral::Sync
         } else {
             // More bulk input is ready, and can share the sync.
@@ -111,7 +108,29 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
     }
 
-    /// Rule 3: counts this turn's flush, which releases the output of all requests so far.
+    /// Moves the connections from the `deferred_flush` queue to the `flush` queue.
+    #[inline]
+    fn release_deferred_connections(&mut self) {
+        while let Some(slot) = self.table.queues.deferred_flush.pop() {
+            // Its session still awaits a flush, so this chooses the `flush` queue.
+            self.table.enqueue(slot);
+        }
+    }
+}
+
+/// Whether the connection's responses may come several turns late. That needs both of these:
+///
+/// - It is still a bulk connection. Any other is due a prompt response.
+/// - It awaits only appends, whose results the broker keeps. The result of an offset commit, for
+///   example, is not kept: the session asks whether the broker can write offsets right now
+///   (`Gate::commit_error`), which is the commit's result only in the turn of its flush.
+fn can_wait_for_deferral(connection: &Connection<impl Fs, impl Transport>) -> bool {
+    connection.load.is_bulk() && connection.session.awaits_only_appends()
+}
+
+// Rule 3.
+impl<F: Fs, T: Transport> Server<F, T> {
+    /// Counts this turn's flush, which releases the output of all requests so far.
     ///
     /// It runs after the wakeups rather than right after the flush. Encoding a response or waking a
     /// session can stamp it too, and that output belongs to this turn. No request runs from here
@@ -121,7 +140,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.shared.completed_flushes += 1;
     }
 
-    /// Rule 3: whether the connection's output relies on no flush that is still to come. Every send
+    /// Whether the connection's output relies on no flush that is still to come. Every send
     /// requires this. In the output phase, it holds for all connections.
     pub(super) fn is_output_released(&self, slot: usize) -> bool {
         self.table.get(slot).is_some_and(|connection| {
@@ -130,7 +149,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Whether the connection's output may be sent ahead of the output phase. It must be released,
-    /// and sending it must neither end the connection nor commit `ack=auto` offsets.
+    /// and the send must have no further effect. Ending a connection and committing `ack=auto`
+    /// offsets are left to the output phase, so that they keep their order relative to the flush.
     pub(super) fn may_send_early(&self, slot: usize) -> bool {
         let connection = self.table.get(slot);
         self.is_output_released(slot)

@@ -29,7 +29,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             .table
             .insert(transport, peer, self.limits.max_backlog_bytes);
         connection.session.set_control();
-        self.unauthenticated.push(connection.session.id(), now.mono);
+        self.login_deadlines.push(connection.session.id(), now.mono);
         self.table.reschedule(slot);
     }
 
@@ -79,7 +79,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             && let Some((bytes, slot)) = holders.pop()
             && let Some(connection) = self.table.get_mut(slot)
         {
-            if self.stalled.is_due(self.now.mono) {
+            if self.evictions.warnings.is_due(self.now.mono) {
                 log::warn!(
                     "peer={} is disconnected: peers without a login exceed their share of --max-memory-bytes",
                     connection.peer
@@ -102,7 +102,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             let session = &mut connection.session;
             session.recheck(turn);
             if session.needs_login(&mut turn.gate) {
-                self.unauthenticated.push(session.id(), self.now.mono);
+                self.login_deadlines.push(session.id(), self.now.mono);
             }
         });
     }
@@ -110,7 +110,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Disconnects the peers whose login is overdue, and the oldest ones while too many must log
     /// in.
     fn drop_unauthenticated(&mut self) {
-        let (queue, table) = (&mut self.unauthenticated, &mut self.table);
+        let (queue, table) = (&mut self.login_deadlines, &mut self.table);
         let gate = &mut self.broker.gate(self.now);
         let mut needs_login = |table: &mut Table<F, T>, id: ConnectionId| {
             let found = table.find(id);

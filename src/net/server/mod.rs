@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use crate::api::Now;
 use crate::broker::Broker;
-use crate::clock::{Clock, Warnings};
+use crate::clock::Clock;
 use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
 use crate::protocol::line;
@@ -28,9 +28,11 @@ use crate::session::Shared;
 use crate::session::input::ReadBuffer;
 use crate::work::{self, Budget};
 
+use self::budgets::Evictions;
 use self::bulk::Bulk;
 use self::deleted_files::DeletedFiles;
 use self::logins::LOGIN_TIMEOUT;
+use self::output::OutputPhase;
 use self::slow_disk::SlowDisk;
 use self::stop::Stop;
 use self::wakeups::Wakeups;
@@ -44,6 +46,9 @@ use super::socket::Peer;
 use super::table::Table;
 use super::tls::acceptor::Acceptor;
 use super::transport::{Readiness, Transport};
+
+/// The work of closing a socket, taken to be that of an operation on a file.
+const CLOSE_WORK: usize = work::FILE;
 
 /// What bounds the loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,55 +67,65 @@ pub struct Limits {
 }
 
 /// The event loop reports what poll found through [`Server::connect`] and [`Server::notify`], runs
-/// a turn, and polls again for at most [`Server::timeout`]. All points in time are by the monotonic
-/// clock.
+/// a turn, and polls again for at most [`Server::timeout`].
+///
+/// A `Duration` whose name ends in `_at` or `_deadline` is an instant of the monotonic clock.
 #[derive(Debug)]
 pub(crate) struct Server<F: Fs, T> {
     clock: Box<dyn Clock>,
+    /// The topics, groups and users. A session gets it only as a `Gate` (`Broker::gate`), which
+    /// checks permissions.
     pub(crate) broker: Broker<F>,
+    /// The connections, and the queues in which they wait.
     table: Table<F, T>,
     /// The one buffer that all connections read into.
     buffer: ReadBuffer,
+    /// The settings, caches and spare buffers that all sessions share.
     pub(crate) shared: Shared,
 
     limits: Limits,
     pub(super) max_connections_per_ip: Option<u32>,
-    /// The work budget of each of the input, output and close phases, in the unit of `work.rs`: one
-    /// byte processed, or roughly a nanosecond.
+    /// How much work a phase may do in one turn, in the unit of `work.rs`: one byte processed, or
+    /// roughly a nanosecond. Wakeups have a limit of their own.
     phase_work: usize,
 
     /// When this turn began.
     now: Now,
-    /// When the last turn ended.
-    turn_end: Duration,
-    /// The broker's next deadline at the end of the last turn.
+    /// When the previous turn ended.
+    turn_ended_at: Duration,
+    /// The broker's next deadline, as of the end of the previous turn.
     broker_deadline: Option<Duration>,
 
-    // Input.
+    // The state of the steps of a turn, by phase. Each type is described in its own file.
+    // Input:
+    /// The certificate, and the TLS handshakes in progress.
     pub(crate) tls: Acceptor,
+    /// The connections above the limits, until they have been sent their error.
     refused_connections: Refused,
+    /// Commits the records that have reached `ack=auto` consumers.
+    auto_commits: AutoCommits,
+    /// Schedules the connections that send a lot at once.
     bulk: Bulk,
 
-    // Flush and complete.
-    /// Whether a bulk connection needs its results from the very next flush (rule 2 in `flush.rs`).
-    must_end_deferral: bool,
+    // Flush and complete:
+    /// Times the syncs while the disk is slow.
     slow_disk: SlowDisk,
-    /// The connections that had not logged in when they were last checked.
-    unauthenticated: DelayQueue,
+    /// The connections that may still have to log in, each with its deadline.
+    login_deadlines: DelayQueue,
+    /// The long polls and streams that continue in the next turn.
     wakeups: Wakeups,
 
-    // Output and close.
-    /// When the connections whose output was not in the page cache try again.
-    cold_retry: Duration,
-    /// Memory for the slots that a visit of the output queue skips.
-    skipped: Vec<usize>,
-    auto_commits: AutoCommits,
+    // Output and close:
+    output_phase: OutputPhase,
+    /// Disconnects peers that stall, or hold memory that others need.
+    evictions: Evictions,
+    /// Disconnects peers whose unread responses keep deleted files open.
+    deleted_files: DeletedFiles<F::File>,
+    /// Closes connections once their last response is delivered.
     linger: Linger,
+    /// Disconnects peers whose machines have gone.
     silence: Silence,
-    stall_check: Option<Duration>,
-    /// Limits the warnings about connections that were closed for stalling.
-    stalled: Warnings,
-    deleted: DeletedFiles<F::File>,
+    /// Set once the broker has begun to stop.
     stop: Option<Stop>,
 }
 
@@ -127,23 +142,20 @@ impl<F: Fs, T: Transport> Server<F, T> {
             max_connections_per_ip: None,
             phase_work: work::PHASE,
             now,
-            turn_end: now.mono,
+            turn_ended_at: now.mono,
             broker_deadline,
             tls: Acceptor::default(),
             refused_connections: Refused::new(),
-            bulk: Bulk::new(),
-            must_end_deferral: false,
-            slow_disk: SlowDisk::default(),
-            unauthenticated: DelayQueue::new(LOGIN_TIMEOUT),
-            wakeups: Wakeups::default(),
-            cold_retry: Duration::ZERO,
-            skipped: Vec::new(),
             auto_commits: AutoCommits::new(),
+            bulk: Bulk::new(),
+            slow_disk: SlowDisk::default(),
+            login_deadlines: DelayQueue::new(LOGIN_TIMEOUT),
+            wakeups: Wakeups::default(),
+            output_phase: OutputPhase::default(),
+            evictions: Evictions::default(),
+            deleted_files: DeletedFiles::new(),
             linger: Linger::new(),
             silence: Silence::new(),
-            stall_check: None,
-            stalled: Warnings::default(),
-            deleted: DeletedFiles::new(),
             stop: None,
         };
         server.broker.set_max_connections(limits.max_connections);
@@ -157,7 +169,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.clock.now()
     }
 
-    /// See [`Clock::begin_wait`].
+    /// Tells the clock how long poll is about to sleep, and returns how long it may. If the next
+    /// reading comes much later, the clock infers that the process was stopped.
     pub(super) fn begin_wait(&self, timeout: Option<Duration>) -> Option<Duration> {
         self.clock.begin_wait(timeout)
     }
@@ -172,6 +185,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     /// Adds a connection and returns its slot, which is reused after the transport is dropped.
+    /// A connection above the limits is added too, so that it can be sent an error.
     pub(crate) fn connect(
         &mut self,
         transport: T,
@@ -179,29 +193,30 @@ impl<F: Fs, T: Transport> Server<F, T> {
         rules: ListenerRules,
         now: Now,
     ) -> usize {
-        let reached = self.reached_limit(&peer);
+        let exceeded_limit = self.exceeded_limit(&peer);
         let (slot, connection) = self
             .table
             .insert(transport, peer, self.limits.max_backlog_bytes);
-        self.tls.admit(connection, rules);
+        self.tls.offer_to(connection, rules);
         let (session, peer) = (&mut connection.session, &connection.peer);
         session.set_login_rules(rules.is_login_required, rules.login_scope);
-        if let Some(limit) = reached {
+        if let Some(limit) = exceeded_limit {
             self.refused_connections
                 .add(session, limit, &mut self.broker.gate(now));
         }
         session.update_login_state(&mut self.broker.gate(now));
-        if self.broker.is_protected() || rules.is_login_required {
-            self.unauthenticated.push(session.id(), now.mono);
+        let has_users = self.broker.is_protected();
+        if has_users || rules.is_login_required {
+            self.login_deadlines.push(session.id(), now.mono);
         }
-        let (id, is_refused) = (session.id().0, reached.is_some());
+        let (id, is_refused) = (session.id().0, exceeded_limit.is_some());
         log::debug!("connection={id} peer={peer} refused={is_refused}");
         self.table.reschedule(slot);
         slot
     }
 
     /// The limit that one more connection from this peer would exceed.
-    fn reached_limit(&self, peer: &Peer) -> Option<Limit> {
+    fn exceeded_limit(&self, peer: &Peer) -> Option<Limit> {
         if self.table.active_count() >= self.limits.max_connections {
             return Some(Limit::Total(self.limits.max_connections));
         }
@@ -209,7 +224,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         (self.table.active_count_from(ip) >= max).then_some(Limit::PerIp(ip, max))
     }
 
-    /// Records an event of the connection in `slot`. The next turn acts on it.
+    /// Passes an event to the connection in `slot`, and queues it for what it can now do.
     pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
         if let Some(connection) = self.table.get_mut(slot) {
             connection.handle_event(readiness);
@@ -222,9 +237,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn remove_dead(&mut self) {
         let budget = Budget::new(self.phase_work);
         self.table.remove_dead(budget, |mut connection| {
-            work::charge(work::FILE);
+            work::charge(CLOSE_WORK);
             commit_delivered(&mut connection, &mut self.broker, self.now);
             let id = connection.session.id();
+            // This ends its waits, and removes it from its groups.
             self.broker.forget(id);
             log::debug!("connection={} closed", id.0);
         });

@@ -5,7 +5,8 @@
 //! turn.
 //!
 //! Output is *cold* if it is a file range that is not in the page cache, so that sending it would
-//! block the loop. The connection then waits in the `cold` queue while the kernel loads the range.
+//! block the loop. The connection then waits in the `cold` queue while the read-ahead thread loads
+//! the range.
 
 use std::time::Duration;
 
@@ -23,11 +24,20 @@ const SMALL_OUTPUT_BYTES: u64 = 16 * 1024;
 /// The interval at which output is tried again that was not in the page cache.
 const COLD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
+/// What the output phase keeps between turns.
+#[derive(Debug, Default)]
+pub(super) struct OutputPhase {
+    /// When the connections in the `cold` queue try again.
+    pub(super) cold_retry_at: Duration,
+    /// Scratch space for [`Server::visit_output_queue`], kept to save an allocation.
+    skipped: Vec<usize>,
+}
+
 impl<F: Fs, T: Transport> Server<F, T> {
     /// Sends to each queued connection once.
     pub(super) fn send_output_queue(&mut self) {
-        // On a slow disk, output that left before the sync has used part of this budget. It may
-        // have exceeded its half, but the responses that waited for the sync still get theirs.
+        // On a slow disk, output that left before the sync has used part of this budget. At least
+        // half of the budget remains for the responses that waited for the sync.
         let used = std::mem::take(&mut self.slow_disk.output_work);
         let budget = Budget::new(self.phase_work - used.min(self.phase_work / 2));
         self.visit_output_queue(|server, slot| {
@@ -49,10 +59,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
             if let Some(slot) = self.table.queues.output.pop()
                 && !try_send(self, slot)
             {
-                self.skipped.push(slot);
+                self.output_phase.skipped.push(slot);
             }
         }
-        while let Some(slot) = self.skipped.pop() {
+        while let Some(slot) = self.output_phase.skipped.pop() {
             self.table.queues.output.push_front(slot);
         }
     }
@@ -108,7 +118,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn await_page_cache(&mut self, slot: usize) {
         // The first connection sets the time, so that later ones cannot postpone its retry.
         if self.table.queues.cold.is_empty() {
-            self.cold_retry = self.now.mono + COLD_RETRY_INTERVAL;
+            self.output_phase.cold_retry_at = self.now.mono + COLD_RETRY_INTERVAL;
         }
         self.table.queues.cold.push(slot);
     }
@@ -116,7 +126,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Returns the connections that wait for the page cache to the output queue, if their retry is
     /// due.
     pub(super) fn retry_cold(&mut self) {
-        if self.now.mono < self.cold_retry {
+        if self.now.mono < self.output_phase.cold_retry_at {
             return;
         }
         while let Some(slot) = self.table.queues.cold.pop()

@@ -12,7 +12,8 @@ use super::Server;
 /// A stop ends when no peer has accepted any output for this long.
 const IDLE_MAX: Duration = Duration::from_secs(2);
 
-/// It takes no longer than this in all: a container is killed ten seconds after it is told to stop.
+/// The longest wait for peers in all. A container is killed ten seconds after it is told to stop,
+/// and closing the broker needs the rest of that time.
 const TOTAL_MAX: Duration = Duration::from_secs(5);
 
 /// A stop in progress. Its times are by the monotonic clock.

@@ -23,7 +23,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if let Some(timeout) = self.bulk_timeout() {
             return Some(timeout);
         }
-        Some(self.next_deadline()?.saturating_sub(self.turn_end))
+        Some(self.next_deadline()?.saturating_sub(self.turn_ended_at))
     }
 
     /// The earliest reason to run a turn without an event. Each names the phase that handles it.
@@ -37,22 +37,22 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // Close and input: a stop, or else `ack=auto` consumers, wait for bytes to be delivered.
         let sleep_limit = self.linger.sleep_limit(self.stop.is_some());
         let sleep_limit = sleep_limit.or_else(|| self.auto_commits.sleep_limit(&self.table));
-        let delivery = sleep_limit.map(|limit| self.turn_end + limit);
+        let delivery = sleep_limit.map(|limit| self.turn_ended_at + limit);
         // Flush: the policy has changed, a password check may be over, or a client's pause ends.
         let security = self.broker.security_deadline();
         // Flush: a peer has not logged in in time.
-        let login = self.unauthenticated.next_deadline();
+        let login = self.login_deadlines.next_deadline();
         // Flush and complete: a long poll or a group member times out, or background work is due.
         let broker = self.broker_deadline;
         // Complete: the broker logs a warning about refused requests that it has delayed.
         let warning = self.broker.refusal_log_deadline();
         // Output: file ranges may have reached the page cache.
-        let cold = (!self.table.queues.cold.is_empty()).then_some(self.cold_retry);
+        let cold = (!self.table.queues.cold.is_empty()).then_some(self.output_phase.cold_retry_at);
         // Close: peers are checked for progress, if they have sent part of a request or hold
         // memory that others wait for.
-        let stall = self.stall_check;
+        let stall = self.evictions.stall_check_at;
         // Close: unread responses may have kept a deleted file open for too long.
-        let deleted = self.deleted.next_check;
+        let deleted = self.deleted_files.next_check_at;
         // Close: a finished connection is checked for whether its output has been delivered.
         let linger = self.linger.checks.next_deadline();
         // Close: a peer with bytes in flight is checked for silence.
@@ -65,7 +65,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         ])
     }
 
-    /// Whether the broker has background work for this turn, which `Broker::tick` then does.
+    /// Whether the broker's deadline has passed, so that this turn runs `Broker::tick`. The cause
+    /// may be background work, or the timeout of a long poll or a group member.
     pub(super) fn is_tick_due(&self) -> bool {
         self.broker_deadline.is_some_and(|at| at <= self.now.mono)
     }

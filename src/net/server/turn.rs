@@ -124,7 +124,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.broker.refusal_log_deadline().is_some() {
             self.broker.log_delayed_refusals(self.now.mono);
         }
-        // The broker's own turn ends here, earlier than the loop's: see `work_ahead`.
+        // The broker drops the results of this flush. Any later request belongs to its next turn.
         self.broker.end_turn();
     }
 
@@ -161,8 +161,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Uses the time in which clients handle their responses.
     ///
     /// Bulk connections, which send a lot at once, are read only now, so that they delay no
-    /// response of this turn (`bulk.rs`). The broker has already ended its turn in the complete
-    /// phase. So for the broker, their requests begin the next turn, and a later flush covers them.
+    /// response of this turn (`bulk.rs`). This turn's flush is over, so a later one covers their
+    /// appends. The broker counts their requests towards its next turn.
     fn work_ahead(&mut self) {
         // When the broker next has something to do. This limits the next poll, and tells the next
         // turn whether to run a tick.
@@ -171,7 +171,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.serve_bulk_queue();
         }
         // Old records have their checksums checked before they are sent. The broker checks those
-        // that lagging consumers will fetch next, unless a connection would have to wait for that.
+        // that lagging consumers will fetch next, unless the next turn has work queued already. Bulk
+        // input and the retries of wakeups do not count, and wait for the check.
         if self.broker.wants_check_ahead() && !self.table.has_work() {
             self.broker.check_ahead();
         }
@@ -180,13 +181,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Reports the turn's duration to the metrics. It adds the time for which the process was
     /// stopped or blocked during the turn, which the monotonic clock omits.
     fn record_duration(&mut self) {
-        self.turn_end = self.clock.mono();
+        self.turn_ended_at = self.clock.mono();
         let absent = self
             .clock
             .absence()
             .paused
             .saturating_sub(self.shared.paused);
-        let duration = self.turn_end.saturating_sub(self.now.mono) + absent;
+        let duration = self.turn_ended_at.saturating_sub(self.now.mono) + absent;
         self.broker.note_turn(duration);
     }
 }

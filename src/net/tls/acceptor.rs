@@ -83,8 +83,8 @@ impl Acceptor {
         }
     }
 
-    /// Prepares a new connection.
-    pub(in crate::net) fn admit(
+    /// Lets a new connection start TLS, and tells its session whether it must.
+    pub(in crate::net) fn offer_to(
         &self,
         connection: &mut Connection<impl Fs, impl Transport>,
         rules: ListenerRules,

@@ -35,7 +35,7 @@ fn a_reader_keeps_a_deleted_file_for_30_seconds_and_no_longer() {
         assert!(hung.is_closed(), "{deletion}");
         assert!(!slow.is_closed() && !unrelated.is_closed(), "{deletion}");
         assert_eq!(
-            rig.server.deleted.next_check, None,
+            rig.server.deleted_files.next_check_at, None,
             "{deletion}: a file is still open"
         );
     }

@@ -226,7 +226,7 @@ impl<F: Fs> Rig<F> {
 
     /// Runs a turn only if the event loop has asked for one by now.
     fn settle_due(&mut self) {
-        let slept = self.clock.mono().saturating_sub(self.server.turn_end);
+        let slept = self.clock.mono().saturating_sub(self.server.turn_ended_at);
         if self
             .server
             .timeout()
