@@ -175,7 +175,7 @@ impl<F: Fs> Broker<F> {
             log::warn!("{error}");
         }
         self.transactions.marker_work = None;
-        self.flush_with(usize::MAX, super::Deferral::End, clock);
+        self.flush_with(usize::MAX, super::Deferral::FlushAll, clock);
         self.store.read_clock(clock);
         self.store_uptime();
         self.store.store_findings();

@@ -33,7 +33,7 @@ impl<F: Fs> Broker<F> {
     /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
     /// turn, appends or not.
     pub fn flush(&mut self, clock: &dyn Clock) {
-        self.flush_deferring(Deferral::End, clock);
+        self.flush_deferring(Deferral::FlushAll, clock);
     }
 
     /// [`Broker::flush`] that may leave bulk appends to a later one.
@@ -60,7 +60,7 @@ impl<F: Fs> Broker<F> {
         if self.has_deferred() {
             // No append may be pending when requests are authorized again.
             let deferral = if self.security.is_changed {
-                Deferral::End
+                Deferral::FlushAll
             } else {
                 deferral
             };

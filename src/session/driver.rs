@@ -170,7 +170,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether a request that has already arrived can start or continue now, through
-    /// [`Self::go_on`].
+    /// [`Self::run_buffered`].
     #[expect(clippy::inline_always, reason = "every request calls it several times")]
     #[inline(always)]
     pub(crate) fn has_runnable_request(&self) -> bool {

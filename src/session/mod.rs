@@ -13,7 +13,7 @@
 //! | If this holds | the loop |
 //! |---|---|
 //! | [`Session::needs_more_bytes`] | reads the socket, and calls [`Session::receive`] |
-//! | [`Session::has_runnable_request`] | calls [`Session::go_on`] |
+//! | [`Session::has_runnable_request`] | calls [`Session::run_buffered`] |
 //! | [`Session::awaits_flush`] | calls [`Session::flushed`] after the broker's flush |
 //! | [`Session::awaits_wakeup()`] | calls [`Session::wake`] when the broker reports it as ready |
 //! | [`Session::has_withheld_response`] | queues the connection for memory (`net/memory.rs`) |
@@ -365,7 +365,7 @@ impl<F: Fs> Session<F> {
 
     /// Runs the requests that it has already received, or continues one that ran out of work
     /// budget.
-    pub(crate) fn go_on(&mut self, turn: &mut Turn<'_, F>) {
+    pub(crate) fn run_buffered(&mut self, turn: &mut Turn<'_, F>) {
         self.run(Trigger::Input, turn);
     }
 

@@ -40,9 +40,9 @@ pub(crate) enum Deferral {
     /// Wait for more of them.
     Gather,
     /// Sync them in the background.
-    Sync,
+    SyncInBackground,
     /// Flush them now.
-    End,
+    FlushAll,
 }
 
 /// The partitions whose unflushed appends came from bulk connections.
@@ -86,7 +86,7 @@ impl<F: Fs> Store<F> {
             WRITE_BYTES_MAX as u64
         };
         let now = clock.mono();
-        let may_wait = deferral != Deferral::End
+        let may_wait = deferral != Deferral::FlushAll
             && !deferred.is_shared
             && !self.durability.rounds.is_wanted()
             && self.state_error().is_none()

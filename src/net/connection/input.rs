@@ -67,7 +67,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         // whenever the session runs.
         let mut needs_recount = false;
         if self.session.has_runnable_request() {
-            self.session.go_on(turn);
+            self.session.run_buffered(turn);
             needs_recount = true;
         }
         while buffer.received_bytes < buffer.budget

@@ -98,10 +98,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn choose_deferral(&self) -> Deferral {
         if !self.broker.has_deferred() || self.bulk.must_end_deferral || self.stop.is_some() {
             // The ordinary flush: nothing is deferred, or nothing may stay deferred.
-            Deferral::End
+            Deferral::FlushAll
         } else if self.table.queues.bulk_input.is_empty() || self.is_tick_due() {
             // No more bulk input is ready, or the broker's tick waits for the deferral to end.
-            Deferral::Sync
+            Deferral::SyncInBackground
         } else {
             // More bulk input is ready, and can share the sync.
             Deferral::Gather

@@ -59,7 +59,7 @@ impl Bench {
     }
 
     fn go_on(&mut self) {
-        self.turn(|session, _, turn| session.go_on(turn));
+        self.turn(|session, _, turn| session.run_buffered(turn));
     }
 
     fn flush(&mut self) {
