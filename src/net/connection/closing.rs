@@ -56,7 +56,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             Stage::Lingering
         };
         // An `ack=auto` consumer gets its full time to receive the rest.
-        self.delivery.restart_idle_time(now);
+        self.delivery().restart_idle_time(now);
     }
 
     /// Ends it at once. Output that is still queued is lost.

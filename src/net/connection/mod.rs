@@ -44,9 +44,10 @@ pub(super) struct Connection<F: Fs, T> {
     /// What events, reads and writes have shown about the socket.
     readiness: SocketState,
     /// Set while the next bytes of its output are not in the page cache.
-    cold: Option<ColdWait>,
-    /// How much of its output had reached the peer at the last check.
-    pub(super) delivery: Delivery,
+    cold: Option<Box<ColdWait>>,
+    /// How much of its output had reached the peer at the last check. Few connections need such
+    /// checks or have cold output, so both are boxed to keep the slab small.
+    delivery: Option<Box<Delivery>>,
     /// How demanding its recent input was, which decides when its next input is read.
     pub(super) load: Load,
     /// Its part of the memory that all connections share (`memory.rs`).
@@ -67,7 +68,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             stage: Stage::Open,
             readiness: SocketState::new(),
             cold: None,
-            delivery: Delivery::default(),
+            delivery: None,
             load: Load::default(),
             account: Account::default(),
             stall: Stall::default(),
@@ -92,6 +93,10 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// or the EOF.
     pub(super) fn assume_readable(&mut self) {
         self.readiness.is_readable = true;
+    }
+
+    pub(super) fn delivery(&mut self) -> &mut Delivery {
+        self.delivery.get_or_insert_default()
     }
 
     /// Whether it counts against the connection limits. It does not if it is closing, or was

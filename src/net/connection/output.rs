@@ -53,8 +53,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// A failed send ends the connection. The result is then `Drained`, because nothing is left to
     /// try again.
     pub(in crate::net) fn write_output(&mut self, now: Duration) -> Progress {
-        let since = match self.cold {
-            Some(ColdWait::Sleeping { since } | ColdWait::RetryDue { since }) => since,
+        let since = match self.cold.as_deref() {
+            Some(&(ColdWait::Sleeping { since } | ColdWait::RetryDue { since })) => since,
             None => now,
         };
         let cold_reads = if now.saturating_sub(since) >= COLD_WAIT_MAX {
@@ -66,7 +66,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             Ok(progress) => {
                 self.session.note_sent();
                 self.readiness.is_writable = progress != Progress::Blocked;
-                self.cold = (progress == Progress::Cold).then_some(ColdWait::Sleeping { since });
+                let is_cold = progress == Progress::Cold;
+                self.cold = is_cold.then(|| Box::new(ColdWait::Sleeping { since }));
                 progress
             }
             Err(error) => {
@@ -94,13 +95,15 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     }
 
     pub(in crate::net) fn awaits_page_cache(&self) -> bool {
-        matches!(self.cold, Some(ColdWait::Sleeping { .. }))
+        matches!(self.cold.as_deref(), Some(ColdWait::Sleeping { .. }))
     }
 
     /// Makes it ready for output again after a wait for the page cache.
     pub(in crate::net) fn retry_cold(&mut self) {
-        if let Some(ColdWait::Sleeping { since }) = self.cold {
-            self.cold = Some(ColdWait::RetryDue { since });
+        if let Some(wait) = self.cold.as_deref_mut()
+            && let ColdWait::Sleeping { since } = *wait
+        {
+            *wait = ColdWait::RetryDue { since };
         }
     }
 

@@ -56,7 +56,7 @@ impl AutoCommits {
             && let Some(connection) = table.get_mut(slot)
             && connection.session.has_pending_auto_commits()
         {
-            connection.delivery.restart_idle_time(now);
+            connection.delivery().restart_idle_time(now);
             table.queues.auto_commit.push(slot);
             self.sleep = SLEEP_MIN;
         }
@@ -143,7 +143,7 @@ fn end_revocation_wait_if_idle<F: Fs>(
     now: Duration,
 ) {
     let delivered_bytes = connection.delivered_bytes();
-    if connection.delivery.update_idle_time(delivered_bytes, now) >= REVOCATION_WAIT_MAX {
+    if connection.delivery().update_idle_time(delivered_bytes, now) >= REVOCATION_WAIT_MAX {
         broker.give_up(connection.session.id());
     }
 }

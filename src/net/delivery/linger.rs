@@ -46,7 +46,7 @@ impl Linger {
         connection: &mut Connection<impl Fs, impl Transport>,
         now: Duration,
     ) {
-        connection.delivery.in_flight_bytes = connection.socket.in_flight_bytes();
+        connection.delivery().in_flight_bytes = connection.socket.in_flight_bytes();
         self.checks.push(connection.session.id(), now);
     }
 
@@ -75,7 +75,7 @@ impl Linger {
             };
             let in_flight = connection.socket.in_flight_bytes();
             let was_in_flight =
-                std::mem::replace(&mut connection.delivery.in_flight_bytes, in_flight);
+                std::mem::replace(&mut connection.delivery().in_flight_bytes, in_flight);
             // A peer that sends to a closed socket gets a reset, which can discard the bytes that
             // its program has not read yet. So it gets a whole interval to read them, except
             // during a stop.
