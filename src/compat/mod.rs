@@ -4,3 +4,4 @@
 
 mod log;
 mod v0_1;
+mod walk;

@@ -142,7 +142,7 @@ impl<F: Fs> SealedFiles<F> {
         };
         // All of them: a lookup reads around a row that is out of its place, and nobody would mend it.
         let rises = self.index.rising_rows() == self.index.len();
-        if !rises || !bounds.is_met(&mut window, last, bounds.base)? {
+        if !rises || !bounds.points_to_intact_batch(&mut window, last, bounds.base)? {
             return Ok(false);
         }
         self.time_passes(&bounds, last, &mut window)

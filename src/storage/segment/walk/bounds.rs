@@ -205,7 +205,7 @@ impl Bounds {
 impl Bounds {
     /// Whether an offset index entry points to an intact batch that ends at the entry's offset, and
     /// begins at `at_least` or later.
-    pub(in crate::storage) fn points_to_intact_batch(
+    pub(crate) fn points_to_intact_batch(
         &self,
         window: &mut Window<'_>,
         entry: OffsetRow,
@@ -223,20 +223,6 @@ impl Bounds {
         // The index entry confirms the batch's offset, so a gap before it needs no further check.
         let checked = self.good_entry(window, position, head.first_offset)?;
         Ok(checked.is_ok())
-    }
-
-    /// The released name of `points_to_intact_batch`: whether an offset index entry points to an
-    /// intact batch that ends at the entry's offset, and begins at `at_least` or later.
-    ///
-    /// # Errors
-    /// An I/O error.
-    pub fn is_met(
-        &self,
-        window: &mut Window<'_>,
-        entry: OffsetRow,
-        at_least: i64,
-    ) -> io::Result<bool> {
-        self.points_to_intact_batch(window, entry, at_least)
     }
 
     /// The header that an index entry points to, if it is valid and its last offset is the entry's.
