@@ -10,7 +10,7 @@ use crate::fs::{File, Fs, OpenMode};
 use crate::record::StoredRecord;
 use crate::storage::data_dir::EpochHistory;
 use crate::storage::names::{FileKind, INTACT_TORN, file_kind, log_sizes, segment_file};
-use crate::storage::segment::log_end::LogEnd;
+use crate::storage::segment::log_end::LogEndEvidence;
 use crate::storage::segment::salvage::{extend_index, index_cut_bytes};
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -110,7 +110,7 @@ impl Damage {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Evidence<'e> {
     /// Reveals a wrong base offset of the last batch.
-    pub(super) log_end: Option<LogEnd>,
+    pub(super) log_end: Option<LogEndEvidence>,
     pub(super) epochs: Option<&'e EpochHistory>,
 }
 

@@ -106,20 +106,20 @@ impl<'a> Verifier<'a> {
         &'b mut self,
         window: &'b mut Window<'_>,
         position: u64,
-        entry: &EntryHead,
+        head: &EntryHead,
     ) -> io::Result<Verdict<'b>> {
         if self.layout != Layout::V3 {
             return Ok(Verdict::Record);
         }
-        let bytes = window.entry(position, entry)?;
+        let bytes = window.entry(position, head)?;
         let batch = self.depth.check_batch(bytes, &mut self.decompressed);
         Ok(match batch {
             Ok(batch) => Verdict::Batch(batch),
             Err(error) => Verdict::Undecodable(Stretch {
                 position,
-                offset: entry.first_offset,
-                next_offset: entry.last_offset + 1,
-                next_position: position + u64::from(entry.length),
+                offset: head.first_offset,
+                next_offset: head.last_offset + 1,
+                next_position: position + u64::from(head.length),
                 error,
             }),
         })

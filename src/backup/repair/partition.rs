@@ -16,7 +16,7 @@ use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Cleaned, TopicFile, first_segment, partition_dir_name};
 use crate::storage::names::segment_file;
 use crate::storage::recovery::repair::{PartitionPlan, apply, finish_interrupted, plan, survey};
-use crate::storage::segment::log_end::LogEnd;
+use crate::storage::segment::log_end::LogEndEvidence;
 
 /// A running broker may remove a segment while it is read for a plan.
 const ATTEMPTS_MAX: u32 = 5;
@@ -76,8 +76,8 @@ impl<'a> Partition<'a> {
             .unwrap_or(0)
     }
 
-    pub(super) fn log_end(&self, last_base: i64) -> Option<LogEnd> {
-        LogEnd::read(&DiskFs, &self.dir, last_base, self.recovery_point())
+    pub(super) fn log_end(&self, last_base: i64) -> Option<LogEndEvidence> {
+        LogEndEvidence::read(&DiskFs, &self.dir, last_base, self.recovery_point())
     }
 
     pub(super) fn repair(&self, report: &mut Report) -> io::Result<()> {

@@ -14,7 +14,7 @@ use crate::format::batch::BatchHead;
 use crate::format::{EntryHead, Layout};
 use crate::storage::OffsetRow;
 use crate::storage::data_dir::EpochHistory;
-use crate::storage::segment::log_end::LogEnd;
+use crate::storage::segment::log_end::LogEndEvidence;
 use crate::storage::segment::walk::{Bounds, Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
 
@@ -104,7 +104,7 @@ pub(super) struct DamagedSegment<'a> {
     pub(super) upper: i64,
     /// No missing record is restored from here on: `upper`, or else the recovery point.
     pub(super) end_offset: i64,
-    pub(super) log_end: Option<LogEnd>,
+    pub(super) log_end: Option<LogEndEvidence>,
     pub(super) file: Sectors<'a>,
     pub(super) index: Vec<OffsetRow>,
     pub(super) epochs: Option<&'a EpochHistory>,

@@ -17,7 +17,7 @@ use crate::storage::names::{
 use crate::storage::producers_fault;
 use crate::storage::recovery::is_possible_recovery_point;
 use crate::storage::recovery::repair::survey;
-use crate::storage::segment::log_end::LogEnd;
+use crate::storage::segment::log_end::LogEndEvidence;
 
 use super::problem::{Loss, Rebuild, Remedy};
 use super::{Check, What};
@@ -402,8 +402,9 @@ impl<F: Fs> Partition<'_, '_, F> {
         let (fs, pause) = (self.check.fs, self.check.pause);
         let recovery_point = self.checkpoint(&self.check.recovery_points);
         let last_base = segment.base.filter(|_| segment.upper.is_none());
-        let log_end = last_base
-            .and_then(|base| LogEnd::read(fs, &self.dir, base, recovery_point.unwrap_or(0)));
+        let log_end = last_base.and_then(|base| {
+            LogEndEvidence::read(fs, &self.dir, base, recovery_point.unwrap_or(0))
+        });
         let epochs = self.epochs.as_ref();
         let evidence = Evidence { log_end, epochs };
         let checked = segment.check_against(fs, evidence, pause, &mut |event| {

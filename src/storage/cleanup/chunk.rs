@@ -240,7 +240,9 @@ impl Chunk {
                 Key::None | Key::Passed | Key::Aborted => None,
             }));
         match damage {
-            Some((position, offset, next)) => Err(log.damage(at.base, position, offset, next)),
+            Some((position, offset, next)) => {
+                Err(log.report_damage(at.base, position, offset, next))
+            }
             None => Ok(()),
         }
     }

@@ -15,7 +15,7 @@ use crate::storage::data_dir::append_times::{AppendTimes, last_append_by_file};
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::names::segment_file;
 use crate::storage::segment::SegmentSpec;
-use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_offset_index};
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::sparse_index::SparseIndex;
 use crate::storage::segment::time_index::TimeRow;
@@ -163,7 +163,7 @@ fn active_facts<F: Fs>(fs: &F, dir: &Path, base: i64, bytes: u64) -> io::Result<
         largest_timestamp: None,
         last_append_ms: None,
     };
-    let mut rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+    let mut rows = read_offset_index::<F>(fs, &segment_file(dir, base, "index"))?;
     rows.retain(|row| row.position > 0 && u64::from(row.position) < bytes);
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
     let mut window = Window::new(&log, bytes, SCAN_CHUNK_BYTES, Vec::new());
@@ -171,8 +171,8 @@ fn active_facts<F: Fs>(fs: &F, dir: &Path, base: i64, bytes: u64) -> io::Result<
         return Ok(facts);
     };
     let times = segment_file(dir, base, "timeindex");
-    if let Ok(index) = SparseIndex::<F, TimeRow>::open_unsure(fs, &times) {
-        let rising = (0..index.rising_rows()).filter_map(|number| index.get(number));
+    if let Ok(index) = SparseIndex::<F, TimeRow>::open_unchecked(fs, &times) {
+        let rising = (0..index.sorted_len()).filter_map(|number| index.get(number));
         // An unused row is a time long before all others.
         facts.largest_timestamp = rising.map(|row| row.timestamp).max();
     }

@@ -294,11 +294,12 @@ impl<F: Fs> Log<F> {
             return Ok(true);
         }
         let indexed = self.largest_timestamp(base)?;
-        let (checked, next) = self.with_segment(base, |segment| {
+        let slice = self.with_segment(base, |segment| {
             segment.window.read_at_least(READ_BYTES);
             segment.largest_timestamp_in(from..from + SLICE_BYTES)
         })?;
-        let (to, mut largest) = (next.unwrap_or(segment.bytes), indexed.max(checked));
+        let to = slice.next_position.unwrap_or(segment.bytes);
+        let mut largest = indexed.max(slice.largest_timestamp);
         if largest > indexed && self.rebuild_indexes(base) {
             largest = largest.max(self.largest_timestamp(base)?);
         }

@@ -124,7 +124,7 @@ impl<F: Fs> Log<F> {
             late: &self.late,
             context: &self.context,
             bytes: self.bytes(),
-            log_start: self.earliest,
+            log_start: self.log_start_offset(),
             last_stable_offset: self.last_stable_offset(),
             high_watermark: self.high_watermark(),
             log_end: self.log_end_offset(),

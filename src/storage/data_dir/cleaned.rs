@@ -243,7 +243,7 @@ impl Cleaned {
     }
 
     /// How much of a segment's `.log`, which has so many bytes, is records and not what a power cut left. Compaction writes a shorter file of that name.
-    pub(in crate::storage) fn good_bytes(&self, base: i64, length: u64) -> u64 {
+    pub(in crate::storage) fn readable_bytes(&self, base: i64, length: u64) -> u64 {
         match self.short.get(&base) {
             Some(&(good, of)) if of == length => good,
             _ => length,
@@ -454,7 +454,10 @@ mod tests {
         assert_eq!(lines, "records 40 3\nshort 40 70 90\n");
         let read = Cleaned::parse(&lines).unwrap_or_default();
         assert!(read.is_short(40) && !read.is_short(0) && !read.is_there());
-        assert_eq!((read.good_bytes(40, 90), read.good_bytes(40, 60)), (70, 60));
+        assert_eq!(
+            (read.readable_bytes(40, 90), read.readable_bytes(40, 60)),
+            (70, 60)
+        );
         let read = Cleaned::parse(&read.text()).unwrap_or_default();
         assert!(read.is_there() && read.is_short(40));
     }

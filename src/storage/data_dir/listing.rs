@@ -28,7 +28,7 @@ pub(in crate::storage) struct Listing {
     /// Names of the `.torn` files that hold intact records.
     pub(in crate::storage) intact_torn: Vec<String>,
     /// Whether there is a list of what a clean-up replaces that makes no sense.
-    pub(in crate::storage) has_strange_manifest: bool,
+    pub(in crate::storage) has_damaged_manifest: bool,
     /// Whether there is the file that knows the idempotent producers.
     pub(in crate::storage) has_producers: bool,
     /// Whether there is a `.txnindex`: the partition has had transactions.
@@ -59,13 +59,13 @@ impl Listing {
             replace::finish_all(fs, dir).map_err(|error| error.to_io())?;
             entries = fs.read_dir(dir)?;
         }
-        listing.has_strange_manifest = entries.iter().any(is_manifest);
+        listing.has_damaged_manifest = entries.iter().any(is_manifest);
         for entry in entries {
             let name = entry.name.to_string_lossy().into_owned();
             match entry_kind(&entry) {
                 FileKind::Index(base) | FileKind::TimeIndex(base) => indexes.push((base, name)),
                 // Beside a manifest that nobody understands they may be the only copy.
-                FileKind::Leftover if listing.has_strange_manifest => {
+                FileKind::Leftover if listing.has_damaged_manifest => {
                     log::warn!("{} is ignored", dir.join(&name).display());
                 }
                 FileKind::Leftover => {

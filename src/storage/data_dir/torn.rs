@@ -33,7 +33,7 @@ impl PendingCut {
 }
 
 /// Creates `<base>.<suffix>`, or `<base>.<suffix>.1` and so on where that exists.
-pub(in crate::storage) fn create_beside<F: Fs>(
+pub(in crate::storage) fn create_quarantine_file<F: Fs>(
     fs: &F,
     dir: &Path,
     base: i64,

@@ -13,7 +13,8 @@
 //! |---|---|
 //! | a Kafka producer's batch | [`Encoder::put_batch`] |
 //! | a single record, in any format | [`Encoder::put_record`] |
-//! | many single records, in format 1 or 2 | the fast paths [`Encoder::put_similar`] and [`Encoder::put_packed`] |
+//! | many single records, in format 1 or 2 | the fast path [`Encoder::put_similar`] |
+//! | a line protocol batch, in format 2 | the fast path [`Encoder::put_packed`] |
 
 use super::Log;
 use super::marks::Marks;
@@ -80,8 +81,8 @@ impl<F: Fs> Encoder<'_, F> {
     #[inline]
     pub(super) fn put_record(&mut self, record: &Record<'_>, bytes: u32, now_ms: i64) {
         self.begin_append(now_ms);
-        let (offset, position, layout) =
-            (self.marks.next(), self.active.size(), self.active.layout);
+        let (offset, position) = (self.marks.next(), self.active.size());
+        let layout = self.active.layout;
         if layout == Layout::V3 {
             self.put_in_open_batch(record, bytes);
         } else {
@@ -170,18 +171,7 @@ impl<F: Fs> Encoder<'_, F> {
                     set_create_time(stored, max);
                 }
             }
-            (TimestampType::CreateTime, None) => {
-                // Every record has the timestamp -1 (`NO_TIMESTAMP`), stored as the same delta from
-                // the batch's base timestamp. Moving the base gives all records the time `now_ms`
-                // without rewriting them.
-                let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
-                set_first_time(stored, now_ms.wrapping_sub(delta));
-                if delta != 0 {
-                    // The header's largest timestamp was set to the base timestamp, which differs
-                    // from the records' time here.
-                    set_create_time(stored, now_ms);
-                }
-            }
+            (TimestampType::CreateTime, None) => fill_missing_timestamps(stored, head, now_ms),
         }
         let last_delta = i64::from(head.last_offset_delta);
         self.index_batch(position, first + last_delta, create_time.unwrap_or(now_ms));
@@ -217,7 +207,9 @@ impl<F: Fs> Encoder<'_, F> {
             .base
             .saturating_add(i32::MAX.into())
             .min(i64::MAX - 1);
-        let (layout, mut position, mut count) = (active.layout, active.size(), 0);
+        let layout = active.layout;
+        let mut position = active.size();
+        let mut count = 0;
         let position_max = active.size_limit.min(position.saturating_add(room));
         for mut record in records {
             record.timestamp = config.stamp(&record, now_ms);
@@ -270,5 +262,21 @@ impl<F: Fs> Encoder<'_, F> {
             self.index_batch(position, offset, now_ms);
             self.marks.advance(i64::from(count));
         }
+    }
+}
+
+/// Gives the time `now_ms` to all records of a batch whose producer has set no timestamps.
+///
+/// Each record stores `NO_TIMESTAMP` as the same delta from the batch's base timestamp. So moving
+/// the base changes all their timestamps, without rewriting the records.
+#[inline]
+fn fill_missing_timestamps(batch: &mut [u8], head: &BatchHead, now_ms: i64) {
+    let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
+    let base_timestamp = now_ms.wrapping_sub(delta);
+    // This sets both the base timestamp and the largest timestamp of the header.
+    set_first_time(batch, base_timestamp);
+    if base_timestamp != now_ms {
+        // Correct the largest timestamp.
+        set_create_time(batch, now_ms);
     }
 }

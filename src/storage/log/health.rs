@@ -28,7 +28,7 @@ pub(in crate::storage) enum Obstacle {
     /// Compaction met damage. It tries again after a restart or [`Log::set_config`](super::Log::set_config).
     Damage,
     /// A `.replace` file makes no sense. The files beside it may be the only copy of records: compaction must not write over them.
-    StrangeManifest,
+    DamagedManifest,
 }
 
 /// What ends a failure.
@@ -257,8 +257,8 @@ mod tests {
         };
         health.forgive_damage();
         assert_eq!(health.obstacle, None);
-        health.obstacle = Some(Obstacle::StrangeManifest);
+        health.obstacle = Some(Obstacle::DamagedManifest);
         health.forgive_damage();
-        assert_eq!(health.obstacle, Some(Obstacle::StrangeManifest));
+        assert_eq!(health.obstacle, Some(Obstacle::DamagedManifest));
     }
 }

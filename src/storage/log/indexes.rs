@@ -10,6 +10,7 @@
 use super::Log;
 use super::segments::Known;
 use crate::fs::{Fs, is_out_of_descriptors};
+use crate::storage::segment::active::EntryCounts;
 use crate::storage::segment::sealed::SealedFiles;
 
 /// One call of [`Log::restore_indexes`] stops once it has handled segments of this total size.
@@ -41,7 +42,7 @@ impl<F: Fs> Log<F> {
 
         // Stop using the old indexes.
         let active = &self.segments.active;
-        let old_entry_counts = (active.index.len(), active.time.len());
+        let old_entry_counts = EntryCounts::of(&active.index, &active.time);
         if is_active {
             // The rebuild truncates the files, and reading a mapping beyond the end of its file
             // would kill the process.
@@ -53,13 +54,13 @@ impl<F: Fs> Log<F> {
         }
 
         // `with_descriptors` closes idle files and retries if no descriptor is free.
-        let name = self.sealed_name(base);
-        let attempt = || SealedFiles::rebuild(&self.context.fs, &name);
+        let spec = self.sealed_name(base);
+        let attempt = || SealedFiles::rebuild(&self.context.fs, &spec);
         let rebuilt = self.context.files.with_descriptors(attempt);
 
         // Start using the new indexes.
         let result = if is_active {
-            let new_entry_counts = rebuilt.map(|files| (files.index.len(), files.time.len()));
+            let new_entry_counts = rebuilt.map(|files| EntryCounts::of(&files.index, &files.time));
             // After a failure the old entries are mapped again, and lookups skip the wrong ones.
             let entry_counts = *new_entry_counts.as_ref().unwrap_or(&old_entry_counts);
             let mapped = self.segments.active.map_indexes(entry_counts, &self.config);

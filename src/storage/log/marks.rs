@@ -182,7 +182,7 @@ impl Marks {
     }
 
     /// Shows readers what is below `end`, and no more.
-    pub(in crate::storage) fn show_below(&mut self, end: Mark) {
+    pub(in crate::storage) fn set_published(&mut self, end: Mark) {
         self.published = end;
         self.check_order();
     }

@@ -175,7 +175,7 @@ impl<F: Fs> Renames<F> {
     }
 
     /// Waits until the files of the segment that is being taken out have their names. The segment stays part of the log.
-    pub(in crate::storage) fn wait_for_leaving(&mut self) {
+    pub(in crate::storage) fn wait_for_deletion_renames(&mut self) {
         if let Some(leaving) = &mut self.leaving {
             let done = leaving.work.take().map(Task::wait);
             leaving.work = done.map(Task::over);

@@ -65,12 +65,12 @@ pub(in crate::storage) struct Snapshots {
 
 impl Snapshots {
     /// Whether the producers may have changed since the newest snapshot was taken.
-    pub(super) fn is_outdated(&self) -> bool {
+    pub(in crate::storage) fn is_outdated(&self) -> bool {
         self.bytes > 0
     }
 
     /// Records that a new snapshot is needed although no batch was appended. It counts as one byte.
-    pub(super) fn mark_outdated(&mut self) {
+    pub(in crate::storage) fn mark_outdated(&mut self) {
         self.bytes = self.bytes.max(1);
     }
 

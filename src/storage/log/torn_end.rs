@@ -1,15 +1,16 @@
 //! Removes the *torn write* that recovery found at the end of the active segment: the incomplete
 //! batches that a crash in the middle of a write leaves behind.
 //!
-//! Recovery only records where the torn write begins, in `Log::pending_truncation`. The log accepts no
-//! append until these steps are done, each durable before the next begins:
+//! Recovery only records where the torn write begins, in `Log::pending_truncation`. The log accepts
+//! no append until these steps are done, each durable before the next begins:
 //!
 //! 1. [`copy_torn_write`] *quarantines* the bytes: it copies them to a `.torn` file, where an
 //!    operator can inspect them.
 //! 2. [`truncate`] removes them from the segment.
 //! 3. [`resume_appends`] clears `pending_truncation`.
 //!
-//! [`Log::truncate_torn_write`] takes the steps for one log, and [`sync_opened`] for all logs at startup.
+//! [`Log::truncate_torn_write`] takes the steps for one log, and [`sync_opened`] for all logs at
+//! startup.
 
 #![forbid(unsafe_code)]
 
@@ -22,9 +23,9 @@ use crate::fs::{File, Fs};
 use super::Log;
 use crate::storage::Error;
 use crate::storage::context::LogContext;
-use crate::storage::data_dir::torn::{copy, create_beside};
+use crate::storage::data_dir::torn::{copy, create_quarantine_file};
 use crate::storage::names::INTACT_TORN;
-use crate::storage::segment::salvage::has_intact_entries;
+use crate::storage::segment::salvage::has_intact_batches;
 
 /// Milliseconds until a copy that found the disk full is tried again.
 const RETRY_MS: i64 = 1000;
@@ -107,20 +108,30 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
 /// Step 1: copies the torn write to a `.torn` file.
 fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result<(), Error> {
     let label = log.label();
-    let Some(cut) = &mut log.pending_truncation else {
+    let Some(truncation) = &mut log.pending_truncation else {
         return Ok(());
     };
     let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
-    let copied = if cut.tried_ms.is_some_and(is_recent) {
+    let copied = if truncation.tried_ms.is_some_and(is_recent) {
         // The last attempt has only just failed. An attempt copies until the disk is full, which is
         // too slow to repeat for each append.
         Err(io::ErrorKind::StorageFull.into())
     } else {
-        cut.tried_ms = Some(now_ms);
-        let (context, segment) = (&*log.context, (&*log.dir, log.segments.active.base));
+        truncation.tried_ms = Some(now_ms);
+        let context = &*log.context;
+        let segment = (&*log.dir, log.segments.active.base);
         let file = log.segments.active.log.get();
         let must_sync = syncs == Syncs::Itself;
-        file.and_then(|file| quarantine(context, &label, segment, &file, cut.position, must_sync))
+        file.and_then(|file| {
+            quarantine(
+                context,
+                &label,
+                segment,
+                &file,
+                truncation.position,
+                must_sync,
+            )
+        })
     };
     copied.map_err(|error| log.active_error("quarantine the torn write", error))
 }
@@ -128,14 +139,16 @@ fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result
 /// Step 2: truncates the segment where the torn write begins. The copy must be durable. A failure
 /// makes the log read-only.
 fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
-    let Some(cut) = log.pending_truncation else {
+    let Some(truncation) = log.pending_truncation else {
         return Ok(());
     };
     let file = &log.segments.active.log;
-    let result = file.set_len(cut.position).and_then(|()| match syncs {
-        Syncs::Itself => file.sync_data(),
-        Syncs::ByCaller => Ok(()),
-    });
+    let result = file
+        .set_len(truncation.position)
+        .and_then(|()| match syncs {
+            Syncs::Itself => file.sync_data(),
+            Syncs::ByCaller => Ok(()),
+        });
     if let Err(error) = &result {
         log.turn_read_only("truncate a torn write", error);
     }
@@ -170,9 +183,9 @@ pub(in crate::storage) fn quarantine<F: Fs>(
     if length <= position {
         return Ok(());
     }
-    let has_records = has_intact_entries(log, position..length, base)?;
+    let has_records = has_intact_batches(log, position..length, base)?;
     let suffix = if has_records { INTACT_TORN } else { "torn" };
-    let (path, file) = create_beside(fs, dir, base, suffix)?;
+    let (path, file) = create_quarantine_file(fs, dir, base, suffix)?;
     let copied = copy(log, &file, position..u64::MAX).and_then(|bytes| {
         if must_sync {
             file.sync_data()?;

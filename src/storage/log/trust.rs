@@ -14,9 +14,13 @@ use std::ops::Range;
 use crate::storage::context::UNKNOWN_MS;
 use crate::storage::segment::offset_lookup::Found;
 use crate::storage::segment::range::CHECK_BYTES_MAX;
+use crate::storage::segment::walk::Boundary;
 
 /// The length of the periods into which [`Recent`] divides the wall clock.
 const PERIOD_MS: u64 = 30_000;
+
+/// Stands for the first recent offset when no record is recent.
+const NONE_RECENT: i64 = i64::MAX;
 
 /// Both kinds of trusted records of one log.
 #[derive(Debug, Default)]
@@ -40,7 +44,7 @@ const READERS_MAX: usize = 8;
 /// next.
 ///
 /// `bytes` starts as an empty range at the position of that fetch, and grows until it reaches
-/// `stop`.
+/// `planned_end`.
 #[derive(Debug, Clone)]
 pub(in crate::storage) struct CheckAhead {
     /// The base offset of the segment.
@@ -50,7 +54,7 @@ pub(in crate::storage) struct CheckAhead {
     /// The offsets of those batches.
     pub(in crate::storage) offsets: Range<i64>,
     /// The position at which the check ends.
-    pub(in crate::storage) stop: u64,
+    pub(in crate::storage) planned_end: u64,
     /// The wall clock when the check was created.
     planned_ms: u64,
 }
@@ -58,7 +62,7 @@ pub(in crate::storage) struct CheckAhead {
 impl CheckAhead {
     /// Whether there are bytes left to verify.
     pub(in crate::storage) fn is_pending(&self) -> bool {
-        self.bytes.end < self.stop
+        self.bytes.end < self.planned_end
     }
 
     /// Whether the check has not expired.
@@ -81,7 +85,7 @@ pub(in crate::storage) struct ChecksAhead {
 impl ChecksAhead {
     /// Plans a check for an expected read of `bytes` in the segment at `base`, whose first batch
     /// begins at `offset`. It does nothing for a read of less than [`SLICE_BYTES`].
-    pub(in crate::storage) fn expect(
+    pub(in crate::storage) fn plan(
         &mut self,
         base: i64,
         bytes: Range<u64>,
@@ -102,32 +106,32 @@ impl ChecksAhead {
             base,
             bytes: bytes.start..bytes.start,
             offsets: offset..offset,
-            stop: bytes.end.min(bytes.start + CHECK_BYTES_MAX),
+            planned_end: bytes.end.min(bytes.start + CHECK_BYTES_MAX),
             planned_ms: now_ms,
         });
         self.checks.len() - 1
     }
 
     /// Makes sure that there is a check that begins with the batch `first` and ends at the position
-    /// `stop`, and returns its index in `checks`. An existing check keeps its progress. Expired
-    /// checks are dropped.
+    /// `planned_end`, and returns its index in `checks`. An existing check keeps its progress.
+    /// Expired checks are dropped.
     pub(in crate::storage) fn add_or_extend(
         &mut self,
         first: &Found,
-        stop: u64,
+        planned_end: u64,
         now_ms: u64,
     ) -> usize {
         self.checks.retain(|check| check.is_current(now_ms));
         let Some(index) = self.index_of(first.base, first.position) else {
             return self.add(
                 first.base,
-                first.position..stop,
+                first.position..planned_end,
                 first.head.first_offset,
                 now_ms,
             );
         };
         if let Some(check) = self.checks.get_mut(index) {
-            check.stop = stop;
+            check.planned_end = planned_end;
         }
         index
     }
@@ -147,16 +151,18 @@ impl ChecksAhead {
     }
 
     /// Removes the check that begins at `position`, because each check serves only one read.
-    /// Returns the position and the offset after its last verified batch; `None` if there is no
-    /// usable check.
+    /// Returns the end of its last verified batch; `None` if there is no usable check.
     pub(in crate::storage) fn take(
         &mut self,
         base: i64,
         position: u64,
         now_ms: u64,
-    ) -> Option<(u64, i64)> {
+    ) -> Option<Boundary> {
         let check = self.checks.remove(self.index_of(base, position)?);
-        let end = (check.bytes.end, check.offsets.end);
+        let end = Boundary {
+            position: check.bytes.end,
+            offset: check.offsets.end,
+        };
         check.is_usable(now_ms).then_some(end)
     }
 
@@ -174,25 +180,25 @@ impl ChecksAhead {
 /// previous period count as recent. So two offsets are enough. For example, a record that is
 /// published at 12:00:10 is recent until 12:01:00.
 ///
-/// A jump of the wall clock only makes records lose their trust early, which causes more checks.
-/// The offset `i64::MAX` means that no record is recent.
+/// If the wall clock jumps forward, records lose their trust early. If it jumps back, they may keep
+/// or regain it, but only while it shows the period of the last publication or the one after.
 #[derive(Debug)]
 pub(in crate::storage) struct Recent {
     /// The number of the period in which [`Recent::note`] was last called.
     period: u64,
     /// The first offset that was published in `period`.
-    newer: i64,
-    /// The first offset that was published in the period before; the same as `newer` if there is
-    /// none.
-    older: i64,
+    period_start: i64,
+    /// The first offset that was published in the period before; the same as `period_start` if
+    /// there is none.
+    previous_period_start: i64,
 }
 
 impl Default for Recent {
     fn default() -> Self {
         Self {
             period: UNKNOWN_MS / PERIOD_MS,
-            newer: i64::MAX,
-            older: i64::MAX,
+            period_start: NONE_RECENT,
+            previous_period_start: NONE_RECENT,
         }
     }
 }
@@ -204,19 +210,19 @@ impl Recent {
     pub(super) fn note(&mut self, offset: i64, now_ms: u64) {
         let period = now_ms / PERIOD_MS;
         if period != self.period {
-            self.older = self.first_offset(now_ms).min(offset);
-            (self.period, self.newer) = (period, offset);
+            self.previous_period_start = self.first_offset(now_ms).min(offset);
+            (self.period, self.period_start) = (period, offset);
         }
     }
 
-    /// The offset from which all records are recent; `i64::MAX` if none is.
+    /// The offset from which all records are recent; [`NONE_RECENT`] if none is.
     #[inline]
     pub(in crate::storage) fn first_offset(&self, now_ms: u64) -> i64 {
         // The number of periods that have begun since the last publication.
         match (now_ms / PERIOD_MS).wrapping_sub(self.period) {
-            0 => self.older,
-            1 => self.newer,
-            _ => i64::MAX,
+            0 => self.previous_period_start,
+            1 => self.period_start,
+            _ => NONE_RECENT,
         }
     }
 }

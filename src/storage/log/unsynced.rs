@@ -218,8 +218,8 @@ impl<F: Fs> Log<F> {
             .segments
             .active
             .log
-            .tell_failure()
-            .and_then(|()| sealed.try_for_each(SegmentFile::tell_failure));
+            .take_sync_error()
+            .and_then(|()| sealed.try_for_each(SegmentFile::take_sync_error));
         self.check_data_sync(result)
     }
 
@@ -305,7 +305,7 @@ impl<F: Fs> Log<F> {
     pub fn wait_for_names(&mut self) -> Result<(), Error> {
         self.unsynced.wait_for_append_times();
         self.finish_directory_sync()?;
-        self.renames.wait_for_leaving();
+        self.renames.wait_for_deletion_renames();
         self.snapshots.wait();
         self.end_replacement()
     }

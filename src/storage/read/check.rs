@@ -26,7 +26,7 @@ use crate::storage::log::Log;
 use crate::storage::segment::Segment;
 use crate::storage::segment::offset_lookup::Purpose;
 use crate::storage::segment::range::CHECK_BYTES_MAX;
-use crate::storage::segment::walk::Walk;
+use crate::storage::segment::walk::{Boundary, Walk};
 use crate::storage::segment::window::MemoryRange;
 use crate::work;
 
@@ -43,8 +43,8 @@ const PREFETCHED_BYTES: u64 = 128 << 10;
 
 /// The result of verifying a range.
 enum Checked {
-    /// The batches before this position and offset are intact.
-    UpTo { position: u64, offset: i64 },
+    /// The batches before this boundary are intact.
+    UpTo(Boundary),
     /// The first batch has a damaged leader epoch, and is sent alone as a corrected copy.
     WrongFirstEpoch,
 }
@@ -109,46 +109,50 @@ impl<F: Fs> Log<F> {
         candidate: Candidate<F::File>,
         max_bytes: u64,
     ) -> Result<(FileRange, i64), Error> {
-        let (first, base) = (candidate.first, candidate.first.base);
+        let first = candidate.first;
+        let base = first.base;
         let now_ms = self.context.turn_ms.get();
         let offset_after_first = first.head.last_offset + 1;
 
         // Start after the batches that were checked ahead, or else after the first batch.
         let checked_ahead = self.trust.ahead.take(base, first.position, now_ms);
-        let (start_position, start_offset) = match checked_ahead {
+        let start = match checked_ahead {
             Some(end) if !self.health.is_damaged => end,
-            _ => (first.end(), offset_after_first),
+            _ => Boundary {
+                position: first.end(),
+                offset: offset_after_first,
+            },
         };
         let checked = self.with_segment(base, |segment| {
             segment.window.use_cache_from(first.position);
             if segment.has_wrong_epoch(first.position, &self.epochs)? {
                 return Ok(Checked::WrongFirstEpoch);
             }
-            let walk = Walk::new(segment.bounds, start_position, start_offset);
-            let stop = segment.cached_end(start_position..candidate.end);
-            let (position, offset) = segment.check_batches(walk, stop, candidate.end, &self.epochs);
-            Ok(Checked::UpTo { position, offset })
+            let walk = Walk::new(segment.bounds, start.position, start.offset);
+            let work_limit = segment.cached_end(start.position..candidate.end);
+            let verified = segment.check_batches(walk, work_limit, candidate.end, &self.epochs);
+            Ok(Checked::UpTo(verified))
         })?;
-        let Checked::UpTo { position, offset } = checked else {
+        let Checked::UpTo(verified) = checked else {
             let corrected = self.with_corrected_epoch(base, first.position)?;
             return Ok((corrected, offset_after_first));
         };
 
         // The candidate's next offset comes from the header after the range, which may be damaged.
         // So it is used only if a check ahead has covered that header, or if there is none.
-        let (_, segment_size) = self.visible_end(base);
-        let (end, next_offset) = if position > candidate.end || position == segment_size {
+        let segment_size = self.visible_end(base).position;
+        let is_next_header_verified = verified.position > candidate.end;
+        let is_at_segment_end = verified.position == segment_size;
+        let (end, next_offset) = if is_next_header_verified || is_at_segment_end {
             (candidate.end, candidate.next_offset)
         } else {
-            (position, offset)
+            (verified.position, verified.offset)
         };
 
         // Have the reader's next range checked in the background.
         if self.needs_check(next_offset) && !self.health.is_damaged {
             let next_bytes = end..segment_size.min(end.saturating_add(max_bytes));
-            self.trust
-                .ahead
-                .expect(base, next_bytes, next_offset, now_ms);
+            self.trust.ahead.plan(base, next_bytes, next_offset, now_ms);
         }
 
         // If the bytes were checked in the tail cache (the newest writes, kept in memory), they
@@ -174,7 +178,7 @@ impl<F: Fs> Log<F> {
         })?;
         set_place(&mut bytes, offset, self.epochs.epoch_at(offset));
         // The range of lost offsets is empty.
-        self.damage(base, position, offset, offset);
+        self.report_damage(base, position, offset, offset);
         Ok(FileRange {
             position: 0,
             len: bytes.len() as u64,
@@ -184,28 +188,27 @@ impl<F: Fs> Log<F> {
 }
 
 impl<F: Fs> Segment<'_, F> {
-    /// Verifies batches from the position of `walk` on. Returns the position and the offset after
-    /// the last good one.
+    /// Verifies batches from the position of `walk` on. Returns the end of the last good one.
     ///
-    /// It stops at the first batch that begins at or after `stop` (the limit on work), extends
-    /// beyond `end` (the end of the range), or is damaged or unreadable. Errors are not returned,
+    /// It stops at the first batch that begins at or after the position `work_limit`, extends
+    /// beyond the position `range_end`, or is damaged or unreadable. Errors are not returned,
     /// because the read that begins at that batch reports them.
     pub(super) fn check_batches(
         &mut self,
         mut walk: Walk,
-        stop: u64,
-        end: u64,
+        work_limit: u64,
+        range_end: u64,
         epochs: &EpochHistory,
-    ) -> (u64, i64) {
-        if walk.position() < stop
+    ) -> Boundary {
+        if walk.position() < work_limit
             && let Ok(Some(first)) = self.header(walk.position())
         {
-            self.size_chunks_for(&first, walk.position()..stop);
+            self.size_chunks_for(&first, walk.position()..work_limit);
         }
         loop {
             // Verify one batch, reading from the file if necessary.
-            let verified_end = (walk.position(), walk.expected());
-            if walk.position() >= stop {
+            let verified_end = walk.boundary();
+            if walk.position() >= work_limit {
                 return verified_end;
             }
             let Ok(false) = self.has_wrong_epoch(walk.position(), epochs) else {
@@ -214,19 +217,19 @@ impl<F: Fs> Segment<'_, F> {
             let Some(head) = self.check_next(&mut walk) else {
                 return verified_end;
             };
-            if walk.position() > end {
+            if walk.position() > range_end {
                 return verified_end;
             }
 
             // A fast path for the batches that this read has brought into memory as well.
             let start = walk.position();
             walk.pass_consecutive(&self.window, |position, batch| {
-                position < stop
-                    && position + u64::from(batch.length) <= end
+                position < work_limit
+                    && position + u64::from(batch.length) <= range_end
                     && epochs.correction(batch).is_none()
             });
             work::charge(usize::try_from(walk.position() - start).unwrap_or(0));
-            self.size_chunks_for(&head, walk.position()..stop);
+            self.size_chunks_for(&head, walk.position()..work_limit);
         }
     }
 

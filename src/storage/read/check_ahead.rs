@@ -9,8 +9,8 @@
 //! - [`Log::check_before_read`] runs when a fetch has arrived, and verifies what is still missing.
 //!
 //! A [`CheckAhead`] (`log/trust.rs`) holds the progress for one consumer: the `bytes` and `offsets`
-//! verified so far, and the position `stop` at which it ends. The read that it was made for skips
-//! those bytes. It serves only that one read, and expires within seconds.
+//! verified so far, and the position at which it ends. The read that it was made for skips those
+//! bytes. It serves only that one read, and expires within seconds.
 
 use std::io;
 
@@ -28,15 +28,15 @@ use crate::work::Budget;
 impl CheckAhead {
     /// Verifies about [`SLICE_BYTES`] more, or ends the check if that is not possible.
     fn advance<F: Fs>(&mut self, log: &Log<F>) {
-        let slice_end = self.stop.min(self.bytes.end + SLICE_BYTES);
+        let slice_end = self.planned_end.min(self.bytes.end + SLICE_BYTES);
         // An error shows as a lack of progress, which is handled below.
-        let _ = log.with_segment(self.base, |it| {
-            self.verify_up_to(slice_end, it, &log.epochs)
+        let _ = log.with_segment(self.base, |segment| {
+            self.verify_up_to(slice_end, segment, &log.epochs)
         });
         if self.bytes.end < slice_end {
             // The next batch is damaged, unreadable or not in the page cache. End the check here,
             // and leave that batch to the read.
-            self.stop = self.bytes.end;
+            self.planned_end = self.bytes.end;
         }
     }
 
@@ -61,11 +61,12 @@ impl CheckAhead {
         let head = segment.header(position)?;
         let first_end = position + head.map_or(0, |head| u64::from(head.length));
         // A read includes its very first batch whatever its size, and later ones only if they fit.
-        let will_be_read = self.bytes.is_empty() || first_end <= self.stop;
+        let will_be_read = self.bytes.is_empty() || first_end <= self.planned_end;
         if will_be_read && segment.file.is_cached(slice_end..first_end.min(size)) {
             let walk = Walk::new(segment.bounds, position, self.offsets.end);
-            (self.bytes.end, self.offsets.end) =
-                segment.check_batches(walk, slice_end, size, epochs);
+            let verified = segment.check_batches(walk, slice_end, size, epochs);
+            self.bytes.end = verified.position;
+            self.offsets.end = verified.offset;
         }
         Ok(())
     }
@@ -117,10 +118,10 @@ impl<F: Fs> Log<F> {
             Ok(Outcome::Found(first)) if first.layout == Layout::V3 => first,
             _ => return Some(0),
         };
-        let (_, size) = self.visible_end(first.base);
-        let stop = size.min(first.position + max_bytes.min(CHECK_BYTES_MAX));
+        let size = self.visible_end(first.base).position;
+        let planned_end = size.min(first.position + max_bytes.min(CHECK_BYTES_MAX));
         let now_ms = self.context.turn_ms.get();
-        let index = self.trust.ahead.add_or_extend(&first, stop, now_ms);
+        let index = self.trust.ahead.add_or_extend(&first, planned_end, now_ms);
         // The check is moved out for a moment, because `advance` borrows the whole log.
         let mut check = self.trust.ahead.checks.remove(index);
         while check.is_pending() {

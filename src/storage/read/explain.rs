@@ -47,7 +47,7 @@ impl<F: Fs> Log<F> {
                     next,
                 } => {
                     // Records the damage, as a read would. Its error is not needed.
-                    self.damage(base, position, first_lost, next);
+                    self.report_damage(base, position, first_lost, next);
                     explanation.position = position;
                     self.with_segment(base, |segment| {
                         explanation.add_damaged(segment, first_lost..next)

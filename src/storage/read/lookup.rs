@@ -66,7 +66,7 @@ impl<F: Fs> Log<F> {
             match outcome {
                 Outcome::Found(found) => return Ok(Some(found)),
                 Outcome::Damaged { position, next, .. } => {
-                    return Err(self.damage(base, position, wanted, next));
+                    return Err(self.report_damage(base, position, wanted, next));
                 }
                 Outcome::PastEnd => match self.next_segment(base, offset) {
                     Ok(Some(next_base)) => offset = next_base,
@@ -116,8 +116,8 @@ impl<F: Fs> Log<F> {
             self.segments.next_base(base)
         };
         let gap_end = next.unwrap_or(published.offset);
-        if offset < gap_end && self.may_lack_records(base) {
-            return Err(self.damage(base, self.segments.file_bytes(base), offset, gap_end));
+        if offset < gap_end && self.gap_means_loss(base) {
+            return Err(self.report_damage(base, self.segments.file_bytes(base), offset, gap_end));
         }
         Ok(next)
     }
@@ -128,7 +128,7 @@ impl<F: Fs> Log<F> {
     /// Such a gap is legitimate if compaction or a repair has removed records, or if a power cut
     /// took records that were not synced yet. The partition's file `cleaned` records these cases,
     /// and also the losses that startup has found.
-    pub(in crate::storage) fn may_lack_records(&self, base: i64) -> bool {
+    pub(in crate::storage) fn gap_means_loss(&self, base: i64) -> bool {
         let is_recorded_loss = self.cleaned.lost().any(|lost| lost == base);
         let may_be_cleaned = self.config.cleanup.compacts() || self.cleaned.is_there();
         // A power cut took the unsynced end of a "short" segment.
@@ -152,11 +152,11 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Fails unless the log is online, and `offset` lies between the log start offset (`earliest`)
-    /// and the high watermark, both included.
+    /// Fails unless the log is online, and `offset` lies between the log start offset and the high
+    /// watermark, both included.
     pub(crate) fn check_range(&self, offset: i64) -> Result<(), Error> {
         self.check_online()?;
-        if offset < self.earliest || offset > self.high_watermark() {
+        if offset < self.log_start_offset() || offset > self.high_watermark() {
             return Err(self.out_of_range(offset));
         }
         Ok(())
@@ -165,27 +165,27 @@ impl<F: Fs> Log<F> {
     pub(in crate::storage) fn out_of_range(&self, offset: i64) -> Error {
         Error::OutOfRange {
             offset,
-            earliest: self.earliest,
+            earliest: self.log_start_offset(),
             latest: self.high_watermark(),
         }
     }
 
     /// Records damage that a read has met, logs it the first time, and returns the reader's error.
     ///
-    /// The damage begins at `position` in the segment with the base offset `segment`. The offsets
+    /// The damage begins at `position` in the segment with the base offset `base`. The offsets
     /// `offset..next` are lost, and a reader can continue at `next`.
-    pub(in crate::storage) fn damage(
+    pub(in crate::storage) fn report_damage(
         &mut self,
-        segment: i64,
+        base: i64,
         position: u64,
         offset: i64,
         next: i64,
     ) -> Error {
-        let is_new = self.health.note_damage(segment, position, (offset, next));
+        let is_new = self.health.note_damage(base, position, (offset, next));
         if is_new {
             self.context.has_new_damage.set(true);
             log::error!(
-                "{} is damaged: offset={offset} position={position} of {segment:020}.log, reading continues at offset {next}; `mini-broker repair DIR --from BACKUP` previews the repair",
+                "{} is damaged: offset={offset} position={position} of {base:020}.log, reading continues at offset {next}; `mini-broker repair DIR --from BACKUP` previews the repair",
                 self.label()
             );
         }
@@ -193,7 +193,7 @@ impl<F: Fs> Log<F> {
             offset,
             position,
             next,
-            segment,
+            segment: base,
         })
     }
 }

@@ -16,7 +16,7 @@ use crate::storage::names::segment_file;
 use crate::storage::segment::range::LOOKUP_CHUNK_BYTES;
 use crate::storage::segment::reader::Decoder;
 use crate::storage::segment::sealed::SealedFiles;
-use crate::storage::segment::walk::Bounds;
+use crate::storage::segment::walk::{Boundary, Bounds};
 use crate::storage::segment::window::{MemoryRange, Window};
 use crate::storage::segment::{Segment, SegmentSpec};
 
@@ -46,16 +46,16 @@ impl<F: Fs> Log<F> {
             sealed = self.open_sealed(base).map_err(with_path)?;
             (&sealed.log, &sealed.index, &sealed.time, sealed.layout)
         };
-        let (end_offset, size) = self.visible_end(base);
+        let end = self.visible_end(base);
         let tail = self.cached_tail(base);
         let buffer = self.context.read_buffer.take();
-        // A `Window` is a buffered reader of the file's first `size` bytes.
-        let mut window = Window::new(&**file, size, LOOKUP_CHUNK_BYTES, buffer);
+        // A `Window` is a buffered reader of the file, up to a position.
+        let mut window = Window::new(&**file, end.position, LOOKUP_CHUNK_BYTES, buffer);
         window.cached = tail.as_deref();
         let mut segment = Segment {
             bounds: Bounds {
                 base,
-                upper: end_offset,
+                upper: end.offset,
                 layout,
             },
             file,
@@ -73,19 +73,23 @@ impl<F: Fs> Log<F> {
         result.map_err(with_path)
     }
 
-    /// The end offset and the size of a segment, as readers see it. For the segment that has the
-    /// high watermark, these are the high watermark and its position.
+    /// The end of a segment, as readers see it. The segment that has the high watermark ends there.
     ///
     /// A segment after that one is not limited here, so callers must keep readers out of it.
     #[inline]
-    pub(super) fn visible_end(&self, base: i64) -> (i64, u64) {
+    pub(super) fn visible_end(&self, base: i64) -> Boundary {
         let published = self.marks.published();
         if base == published.base {
-            return (published.offset, published.position);
+            return Boundary {
+                position: published.position,
+                offset: published.offset,
+            };
         }
         let next_base = self.segments.next_base(base);
-        let end = next_base.unwrap_or(self.marks.written().offset);
-        (end, self.segments.file_bytes(base))
+        Boundary {
+            position: self.segments.file_bytes(base),
+            offset: next_base.unwrap_or(self.marks.written().offset),
+        }
     }
 
     /// The files of a sealed segment, from the broker's cache of open segments if possible.

@@ -78,7 +78,7 @@ impl<F: Fs> Log<F> {
             Ok(Some(IndexRows {
                 bytes: segment.size(),
                 entries: entries as u64,
-                rows: rows(segment, numbers),
+                rows: index_entries(segment, numbers),
             }))
         })
     }
@@ -93,7 +93,7 @@ impl<F: Fs> Log<F> {
             let (entries_up_to_offset, _) = segment.index.search_offset(segment.relative(offset));
             // The result of a binary search determines which entries it has visited.
             let visited = probed(segment.index.len(), entries_up_to_offset);
-            Ok(rows(segment, visited))
+            Ok(index_entries(segment, visited))
         })
     }
 
@@ -109,9 +109,9 @@ impl<F: Fs> Log<F> {
         self.with_segment(base, |segment| {
             let (earlier, _) = segment
                 .time_index
-                .partition_point(|row| row.timestamp < timestamp);
-            let rows = segment.time_index.len();
-            Ok((earlier < rows).then_some((earlier as u64 + 1, rows as u64)))
+                .partition_point(|entry| entry.timestamp < timestamp);
+            let entries = segment.time_index.len();
+            Ok((earlier < entries).then_some((earlier as u64 + 1, entries as u64)))
         })
     }
 
@@ -159,7 +159,11 @@ impl<F: Fs> Log<F> {
     /// The number of records that readers can reach: the offsets from the log start offset to the
     /// high watermark, less those that compaction has removed.
     pub fn record_count(&self) -> u64 {
-        let offsets = self.marks.published().offset.abs_diff(self.earliest);
+        let offsets = self
+            .marks
+            .published()
+            .offset
+            .abs_diff(self.log_start_offset());
         let mut removed = 0;
         // Compaction has counted the records that it kept in each segment.
         for (&base, &kept) in self.cleaned.records() {
@@ -167,8 +171,8 @@ impl<F: Fs> Log<F> {
                 continue;
             }
             let end = self.segments.sealed_end(base);
-            if end > self.earliest {
-                let readable_offsets = end.abs_diff(base.max(self.earliest));
+            if end > self.log_start_offset() {
+                let readable_offsets = end.abs_diff(base.max(self.log_start_offset()));
                 removed += readable_offsets.saturating_sub(kept);
             }
         }
@@ -177,7 +181,10 @@ impl<F: Fs> Log<F> {
 }
 
 /// The entries of the segment's offset index with these numbers, which count from 0.
-fn rows<F: Fs>(segment: &Segment<'_, F>, numbers: impl Iterator<Item = usize>) -> Vec<IndexRow> {
+fn index_entries<F: Fs>(
+    segment: &Segment<'_, F>,
+    numbers: impl Iterator<Item = usize>,
+) -> Vec<IndexRow> {
     let rows = numbers.filter_map(|number| {
         let row = segment.index.get(number)?;
         Some(IndexRow {

@@ -19,6 +19,7 @@ use crate::fs::{Fs, ReadAt};
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::segment::offset_lookup::{Found, Outcome};
+use crate::storage::segment::range::RangeEnd;
 
 /// The size limits of one read of batches.
 #[derive(Debug, Clone, Copy)]
@@ -142,21 +143,21 @@ impl<F: Fs> Log<F> {
         let ends_with_batch = first.base == self.marks.published().base;
         let min_one_batch = limits.has_to;
         self.with_segment(first.base, |segment| {
-            let (end, next_batch_offset) =
-                segment.range_end(&first, limits.max_bytes, ends_with_batch)?;
+            let range_end = segment.range_end(&first, limits.max_bytes, ends_with_batch)?;
             if !min_one_batch && u64::from(first.head.length) > limits.max_bytes {
                 return Ok(None);
             }
-            let next_offset = match next_batch_offset {
-                Some(offset) => offset,
-                // The range reaches the end of the segment, which may have lost its last records.
-                // A line client continues at the offset that it is given, and must not be led past
-                // such a loss. A Kafka client continues after the last batch that it received.
-                None if protocol != Protocol::Kafka && self.may_lack_records(first.base) => {
-                    segment.intact_end_offset()?
+            let (end, next_offset) = match range_end {
+                RangeEnd::Before(next) => (next.position, next.offset),
+                // The segment may have lost its last records. A line client continues at the offset
+                // that it is given, and must not be led past such a loss. A Kafka client continues
+                // after the last batch that it received.
+                RangeEnd::SegmentEnd
+                    if protocol != Protocol::Kafka && self.gap_means_loss(first.base) =>
+                {
+                    (segment.size(), segment.intact_end_offset()?)
                 }
-                // The segment's end offset.
-                None => segment.bounds.upper,
+                RangeEnd::SegmentEnd => (segment.size(), segment.bounds.upper),
             };
             segment.read_ahead(first.position..end, limits.max_bytes);
             Ok(Some(Candidate {

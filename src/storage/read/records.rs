@@ -133,7 +133,7 @@ impl<F: Fs> Log<F> {
                 Ok(Ended::AtLimit) if !give.is_full() => {}
                 Ok(Ended::Here | Ended::AtLimit) => break,
                 Ok(Ended::Unreadable { position, next }) => {
-                    return Err(self.damage(found.base, position, offset, next));
+                    return Err(self.report_damage(found.base, position, offset, next));
                 }
             }
         }
@@ -154,7 +154,7 @@ impl<F: Fs> Log<F> {
         let seen = self.marks.published();
         self.marks.publish_written();
         let read = self.read(offset, u64::MAX, max_bytes, CrcMode::Check, out);
-        self.marks.show_below(seen);
+        self.marks.set_published(seen);
         read
     }
 }
@@ -208,7 +208,7 @@ fn read_from<F: Fs>(
         if give.is_full() {
             return Ok(Ended::Here);
         }
-        let next = bounds.good_entry_with_index(window, index, position, head.last_offset + 1)?;
+        let next = bounds.intact_batch(window, index, position, head.last_offset + 1)?;
         (head, content) = match next {
             Ok((next, Content::Record(_))) if u64::from(next.length) > give.bytes_left => {
                 return Ok(Ended::Here);

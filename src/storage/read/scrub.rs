@@ -60,7 +60,7 @@ fn identity<F: Fs>(log: &Log<F>, base: i64) -> Option<Identity> {
     Some(Identity::Sealed { log_id, serial })
 }
 
-/// One damaged stretch of a segment.
+/// One damaged range of a segment.
 #[derive(Debug)]
 struct Finding {
     position: u64,
@@ -80,7 +80,7 @@ pub(crate) struct SegmentCheck {
     size: u64,
     /// Whether offsets that are missing at the end of the segment are a loss. After compaction, for
     /// example, they are not.
-    must_be_complete: bool,
+    gap_means_loss: bool,
     epochs: EpochHistory,
     /// The offset at which the check was asked to start.
     from_offset: i64,
@@ -117,7 +117,7 @@ impl SegmentCheck {
             dir: log.dir.clone(),
             offsets: base..end_offset,
             size,
-            must_be_complete: log.may_lack_records(base),
+            gap_means_loss: log.gap_means_loss(base),
             epochs: log.epochs.clone(),
             from_offset: offset,
             index_entries: Vec::new(),
@@ -192,10 +192,10 @@ impl SegmentCheck {
         }
         let log_start = log.log_start_offset();
         for Finding { position, lost } in self.findings.drain(..) {
-            // Damage below the log start offset affects no reader. The first test is for a finding
-            // whose range is empty.
-            if lost.start >= log_start || lost.end > log_start {
-                log.damage(base, position, lost.start, lost.end);
+            // Both ends are compared, because the range is empty for a wrong leader epoch.
+            let is_below_log_start = lost.start < log_start && lost.end <= log_start;
+            if !is_below_log_start {
+                log.report_damage(base, position, lost.start, lost.end);
             }
         }
         true
@@ -207,8 +207,8 @@ impl SegmentCheck {
         let Some(mut check) = Self::begin(log, offset) else {
             return;
         };
-        // This is enough to reach the end of the segment. The limit only ends the loop if no file
-        // descriptor is free, which does not count as a failure.
+        // This is enough to reach the end of the segment. The limit ends the loop if runs keep
+        // failing without counting as damage: for lack of descriptors, or between successful runs.
         let runs_max = check.size / RECHECK_BYTES + u64::from(READ_ATTEMPTS);
         for _ in 0..runs_max {
             check.run(&log.context.fs, RECHECK_BYTES);
@@ -307,7 +307,7 @@ impl SegmentCheck {
                 Step::Damage(_) => {}
                 Step::End => {
                     let missing = walk.expected()..self.offsets.end;
-                    if self.must_be_complete && !missing.is_empty() {
+                    if self.gap_means_loss && !missing.is_empty() {
                         self.findings.push(Finding {
                             position: self.size,
                             lost: missing,
@@ -322,7 +322,7 @@ impl SegmentCheck {
 }
 
 impl<F: Fs> Log<F> {
-    /// The first offset of each damaged stretch that startup, a reader or a check has met, in the
+    /// The first offset of each damaged range that startup, a reader or a check has met, in the
     /// segments that still exist.
     pub(crate) fn damaged_offsets(&self) -> impl Iterator<Item = i64> {
         let first_base = self.segments.first_base();

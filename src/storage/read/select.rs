@@ -146,7 +146,7 @@ impl<F: Fs> Log<F> {
                     && segment.cached_end(position..batch_end) == batch_end
                     && segment.check_next(&mut walk).is_some()
             } else {
-                walk.next_head(&mut segment.window)?.is_some()
+                walk.next_header_only(&mut segment.window)?.is_some()
             };
             if !is_passed {
                 break;

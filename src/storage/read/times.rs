@@ -82,7 +82,7 @@ impl<F: Fs> Log<F> {
                 self.rebuild_indexes(base);
             }
             if lookup.found.is_some() || base == self.marks.published().base {
-                return Ok(lookup.found);
+                return Ok(lookup.found.map(|found| (found.offset, found.timestamp)));
             }
             let Some(next) = self.segments.next_base(base) else {
                 return Ok(None);
@@ -163,5 +163,5 @@ fn read_largest_timestamp<F: Fs>(sealed: &mut Segment<'_, F>) -> io::Result<Opti
         return Ok(Some(entry.timestamp));
     }
     // A full or read-only disk has prevented the rebuild of the index.
-    Ok(sealed.largest_timestamp_in(0..u64::MAX)?.0)
+    Ok(sealed.largest_timestamp_in(0..u64::MAX)?.largest_timestamp)
 }

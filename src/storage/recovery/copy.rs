@@ -11,9 +11,9 @@ use crate::storage::data_dir::{EpochHistory, replace};
 use crate::storage::log::producers::txn_index::{Aborted, ENTRY_BYTES};
 use crate::storage::names::log_sizes;
 use crate::storage::segment::index_builder::IndexBuilder;
-use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_offset_index};
 use crate::storage::segment::offset_index::OffsetRows;
-use crate::storage::segment::salvage::{extend_index, has_intact_entries};
+use crate::storage::segment::salvage::{extend_index, has_intact_batches};
 use crate::storage::segment::sparse_index::encode;
 use crate::storage::segment::walk::{Bounds, Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -38,7 +38,7 @@ pub(crate) fn intact_indexes<F: Fs>(
 ) -> io::Result<Indexes> {
     let log = fs.open(path, OpenMode::Read)?;
     let mut window = Window::new(&log, log.len()?, SCAN_CHUNK_BYTES, Vec::new());
-    let rows = read_rows(fs, &path.with_extension("index"))?;
+    let rows = read_offset_index(fs, &path.with_extension("index"))?;
     let (indexes, intact_bytes) = build_indexes(&mut window, &offsets, &rows)?;
     if intact_bytes == window.limit() {
         return Ok(indexes);
@@ -113,7 +113,7 @@ pub(crate) fn aborts_below(index: &[u8], end: i64) -> &[u8] {
 pub(crate) fn end_offset<F: Fs>(fs: &F, path: &Path, base: i64) -> io::Result<i64> {
     let log = fs.open(path, OpenMode::Read)?;
     let length = log.len()?;
-    let rows = read_rows(fs, &path.with_extension("index"))?;
+    let rows = read_offset_index(fs, &path.with_extension("index"))?;
     let mut positions = rows.iter().map(|row| u64::from(row.position));
     let start = Checked {
         position: positions.rfind(|&position| position < length).unwrap_or(0),
@@ -158,12 +158,12 @@ pub(crate) fn check_records(
             checked.next_offset = walk.expected();
         }
         // An intact entry after the damage rules out an unfinished write.
-        checked.is_damaged = walk.next_entry(&mut window, &no_index)?.is_some();
+        checked.is_damaged = walk.skip_to_intact(&mut window, &no_index)?.is_some();
     }
     if checked.position < length && !checked.is_damaged {
         let offset = checked.next_offset.max(base);
         checked.is_damaged =
-            !may_be_torn || has_intact_entries(log, checked.position..length, offset)?;
+            !may_be_torn || has_intact_batches(log, checked.position..length, offset)?;
     }
     Ok(checked)
 }

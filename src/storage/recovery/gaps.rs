@@ -47,7 +47,8 @@ impl<F: Fs> Opening<'_, F> {
         let last_damage = scan.damaged.last();
         let ends_in_damage = last_damage.is_some_and(|bad| bad.next_position >= size);
         let lacks_unsynced_end = (self.recovery_point..offsets.end).contains(&scan.end_offset);
-        if lacks_unsynced_end && !ends_in_damage && self.synced != Synced::Everything {
+        let was_all_synced = self.synced == Synced::Everything;
+        if lacks_unsynced_end && !ends_in_damage && !was_all_synced {
             self.short_segments.push(ShortSegment {
                 base: offsets.start,
                 intact_bytes: scan.truncate_at.unwrap_or(size),
@@ -125,32 +126,21 @@ impl<F: Fs> Opening<'_, F> {
             );
         }
 
-        // If the log continues above its last intact batch, its last segment is short or lost.
-        let last_short = self.short_segments.last().map(|short| short.base);
-        let has_lost_end = log_end > last.intact_end_offset && last_short != Some(last_base);
+        // If the log skips offsets after its last intact batch, its last segment is short or lost.
+        let skips_offsets = log_end > last.intact_end_offset;
+        let newest_short = self.short_segments.last();
+        let is_last_short = newest_short.is_some_and(|short| short.base == last_base);
+        let has_lost_end = skips_offsets && !is_last_short;
         if has_lost_end {
             cleaned.note_lost(last_base, last.active.written.bytes);
         }
-        let has_new_gaps = has_lost_end || last_short.is_some();
+        let has_new_gaps = has_lost_end || !self.short_segments.is_empty();
         self.record_short_segments(&mut cleaned);
         if !self.health.takes_appends() {
             return Ok(cleaned);
         }
 
-        for (base, size) in sealed {
-            if !cleaned.has_torn_end(base) {
-                continue;
-            }
-            let intact_bytes = cleaned.good_bytes(base, size);
-            sizes.insert(base, intact_bytes);
-            match self.truncate_sealed(base, intact_bytes) {
-                Ok(()) => cleaned.note_truncated(base, intact_bytes),
-                Err(error) => log::warn!(
-                    "{}: {base:020}.log keeps its torn end until the next startup: {error}",
-                    self.label()
-                ),
-            }
-        }
+        self.truncate_torn_ends(&sealed, &mut cleaned, sizes);
         if cleaned == stored {
             return Ok(cleaned);
         }
@@ -161,6 +151,30 @@ impl<F: Fs> Opening<'_, F> {
             log::warn!("{}: {error}", self.label());
         }
         Ok(cleaned)
+    }
+
+    /// Truncates each of the `sealed` segments that `cleaned` lists with a torn write. Its entry in
+    /// `sizes` shrinks even if the truncation fails, so that readers never see those bytes.
+    fn truncate_torn_ends(
+        &self,
+        sealed: &BTreeMap<i64, u64>,
+        cleaned: &mut Cleaned,
+        sizes: &mut BTreeMap<i64, u64>,
+    ) {
+        for (&base, &size) in sealed {
+            if !cleaned.has_torn_end(base) {
+                continue;
+            }
+            let intact_bytes = cleaned.readable_bytes(base, size);
+            sizes.insert(base, intact_bytes);
+            match self.truncate_sealed(base, intact_bytes) {
+                Ok(()) => cleaned.note_truncated(base, intact_bytes),
+                Err(error) => log::warn!(
+                    "{}: {base:020}.log keeps its torn end until the next startup: {error}",
+                    self.label()
+                ),
+            }
+        }
     }
 
     /// Adds the short segments to `cleaned`, and reports their losses.
@@ -186,7 +200,7 @@ impl<F: Fs> Opening<'_, F> {
             }
             self.report.damaged += 1;
             self.report.torn_bytes += short.size - short.intact_bytes;
-            // The loss is damage unless a sealed segment may have unsynced records.
+            // The loss is damage, unless the fsync policy lets a sealed segment stay unsynced.
             let is_last = false;
             self.health.is_damaged |= !self.may_be_unsynced(is_last);
             log::error!(
@@ -201,7 +215,8 @@ impl<F: Fs> Opening<'_, F> {
     /// truncates them durably.
     fn truncate_sealed(&self, base: i64, length: u64) -> io::Result<()> {
         self.unshare(base)?;
-        let (context, label) = (self.context, self.label());
+        let context = self.context;
+        let label = self.label();
         let path = segment_file(&self.dir, base, "log");
         let log = context.fs.open(&path, OpenMode::Write)?;
         let must_sync = true;

@@ -20,8 +20,9 @@ use super::NO_NEXT_SEGMENT;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::names::segment_file;
 use crate::storage::segment::SegmentSpec;
+use crate::storage::segment::active::EntryCounts;
 use crate::storage::segment::index_builder::IndexBuilder;
-use crate::storage::segment::index_rows::cut_index;
+use crate::storage::segment::index_rows::truncate_index;
 use crate::storage::segment::offset_index::{OffsetIndex, OffsetRow, OffsetRows};
 use crate::storage::segment::sparse_index::{Row, SparseIndex, encode, partition_point};
 use crate::storage::segment::time_index::{TimeIndex, TimeRow};
@@ -35,22 +36,22 @@ const HEADERS_CHUNK_BYTES: u64 = 8 * 1024;
 
 /// The index files as the crash left them. Either may be missing.
 pub(super) struct StoredIndexes<'a, F: Fs> {
-    name: SegmentSpec<'a>,
+    spec: SegmentSpec<'a>,
     offsets: Option<OffsetIndex<F>>,
     times: Option<TimeIndex<F>>,
 }
 
 impl<'a, F: Fs> StoredIndexes<'a, F> {
-    pub(super) fn open(fs: &F, name: SegmentSpec<'a>) -> io::Result<Self> {
+    pub(super) fn open(fs: &F, spec: SegmentSpec<'a>) -> io::Result<Self> {
         Ok(Self {
-            name,
-            offsets: open_if_exists(fs, &segment_file(name.dir, name.base, "index"))?,
-            times: open_if_exists(fs, &segment_file(name.dir, name.base, "timeindex"))?,
+            spec,
+            offsets: open_if_exists(fs, &segment_file(spec.dir, spec.base, "index"))?,
+            times: open_if_exists(fs, &segment_file(spec.dir, spec.base, "timeindex"))?,
         })
     }
 
     /// The offset index, if its file exists.
-    pub(super) fn offset_rows(&self) -> Option<&dyn OffsetRows> {
+    pub(super) fn offset_index(&self) -> Option<&dyn OffsetRows> {
         Some(self.offsets.as_ref()?)
     }
 
@@ -71,10 +72,10 @@ impl<'a, F: Fs> StoredIndexes<'a, F> {
             // none is kept.
             log::error!(
                 "an index of {} is out of order: rebuilding both",
-                segment_file(self.name.dir, self.name.base, "log").display()
+                segment_file(self.spec.dir, self.spec.base, "log").display()
             );
         } else if let Some(offsets) = offsets
-            && let Some(start) = ScanStart::find(window, bounds, offsets, recovery_point)?
+            && let Some(start) = ResumePoint::find(window, bounds, offsets, recovery_point)?
         {
             rebuild = start.begin_rebuild(window, times)?;
         }
@@ -88,7 +89,7 @@ impl<'a, F: Fs> StoredIndexes<'a, F> {
 }
 
 /// The last offset index entry that is kept. The scan starts at its batch.
-struct ScanStart<'a, F: Fs> {
+struct ResumePoint<'a, F: Fs> {
     bounds: Bounds,
     index: &'a OffsetIndex<F>,
     /// The entry's number in `index`, from 0.
@@ -96,7 +97,7 @@ struct ScanStart<'a, F: Fs> {
     entry: OffsetRow,
 }
 
-/// The result of [`ScanStart::time_entries_after`].
+/// The result of [`ResumePoint::time_entries_after`].
 struct TimeEntries {
     /// Holds the new time entries, and continues both indexes from the start of the scan.
     builder: IndexBuilder,
@@ -105,7 +106,7 @@ struct TimeEntries {
     is_last_kept_confirmed: bool,
 }
 
-impl<'a, F: Fs> ScanStart<'a, F> {
+impl<'a, F: Fs> ResumePoint<'a, F> {
     /// Finds the last entry at or below the recovery point that points to an intact batch. Only the
     /// leading entries that are in order are searched.
     fn find(
@@ -116,7 +117,7 @@ impl<'a, F: Fs> ScanStart<'a, F> {
     ) -> io::Result<Option<Self>> {
         let is_durable =
             |entry: OffsetRow| bounds.base + i64::from(entry.relative) <= recovery_point;
-        let durable_count = partition_point(index.rising_rows(), |number| {
+        let durable_count = partition_point(index.sorted_len(), |number| {
             index.get(number).is_some_and(is_durable)
         });
         for number in (0..durable_count).rev() {
@@ -141,10 +142,10 @@ impl<'a, F: Fs> ScanStart<'a, F> {
         window: &mut Window<'_>,
         times: Option<&TimeIndex<F>>,
     ) -> io::Result<IndexRebuild> {
-        let sorted_count = times.map_or(0, SparseIndex::rising_rows);
+        let sorted_count = times.map_or(0, SparseIndex::sorted_len);
         let time_entry = |number| times?.get(number);
         let is_kept =
-            |number| time_entry(number).is_some_and(|it| it.relative <= self.entry.relative);
+            |number| time_entry(number).is_some_and(|time| time.relative <= self.entry.relative);
         let last_kept = (0..sorted_count).rposition(is_kept);
         let mut kept_times = last_kept.map_or(0, |last| last + 1);
         let mut added = self.time_entries_after(window, last_kept.and_then(time_entry))?;
@@ -168,22 +169,13 @@ impl<'a, F: Fs> ScanStart<'a, F> {
         window: &mut Window<'_>,
         last_kept: Option<TimeRow>,
     ) -> io::Result<TimeEntries> {
-        let (bounds, index, start) = (self.bounds, self.index, self.entry);
-        // Begin at the last indexed batch at or before `last_kept`, or else at position 0. The
-        // offset entries after `start` are not searched, because they may be preallocated zeros.
-        let precedes_last_kept = |number: &usize| match (index.get(*number), last_kept) {
-            (Some(entry), Some(last)) => entry.relative <= last.relative,
-            _ => false,
-        };
-        let mut number = (0..=self.number)
-            .rev()
-            .find(precedes_last_kept)
-            .unwrap_or(0);
-        let position_of = |number| index.get(number).map(|entry| u64::from(entry.position));
-        let mut position = if number == 0 {
-            0
-        } else {
-            position_of(number).unwrap_or(0)
+        let bounds = self.bounds;
+        let start = self.entry;
+        // `number` is that of the next offset index entry that the loop will reach.
+        let mut number = self.offset_entry_before(last_kept);
+        let mut position = match number {
+            0 => 0,
+            _ => self.position_of(number).unwrap_or(0),
         };
         let end = u64::from(start.position);
 
@@ -198,11 +190,14 @@ impl<'a, F: Fs> ScanStart<'a, F> {
                 break;
             };
             let relative = u32::try_from(head.last_offset - bounds.base).unwrap_or(u32::MAX);
-            is_confirmed |= last_kept
-                .is_some_and(|it| it.relative == relative && it.timestamp == head.max_timestamp);
+            let batch_entry = TimeRow {
+                timestamp: head.max_timestamp,
+                relative,
+            };
+            is_confirmed |= last_kept == Some(batch_entry);
             builder.add_timestamp(relative, head.max_timestamp);
             // A time entry is due at each batch that has an offset entry.
-            if position_of(number) == Some(position) {
+            if self.position_of(number) == Some(position) {
                 number += 1;
                 builder.add_time_entry();
             }
@@ -225,6 +220,21 @@ impl<'a, F: Fs> ScanStart<'a, F> {
             is_last_kept_confirmed: is_confirmed,
         })
     }
+
+    /// The number of the last kept offset index entry at or before the batch of `time_entry`, or
+    /// else 0. Later entries are not searched, because they may be preallocated zeros.
+    fn offset_entry_before(&self, time_entry: Option<TimeRow>) -> usize {
+        let precedes = |number: &usize| match (self.index.get(*number), time_entry) {
+            (Some(offset_entry), Some(time_entry)) => offset_entry.relative <= time_entry.relative,
+            _ => false,
+        };
+        (0..=self.number).rev().find(precedes).unwrap_or(0)
+    }
+
+    /// The position in the segment to which an offset index entry points.
+    fn position_of(&self, number: usize) -> Option<u64> {
+        Some(self.index.get(number)?.position.into())
+    }
 }
 
 /// What a segment's indexes should hold: the kept entries of each file, followed by the new entries
@@ -242,11 +252,11 @@ pub(super) struct IndexRebuild {
 
 impl IndexRebuild {
     /// How many entries the offset index and the time index should have.
-    pub(super) fn entry_counts(&self) -> (usize, usize) {
-        (
-            self.kept_offsets + self.builder.offset_entries.len(),
-            self.kept_times + self.builder.time_entries.len(),
-        )
+    pub(super) fn entry_counts(&self) -> EntryCounts {
+        EntryCounts {
+            offset_index: self.kept_offsets + self.builder.offset_entries.len(),
+            time_index: self.kept_times + self.builder.time_entries.len(),
+        }
     }
 
     /// How many leading entries of the offset index and of the time index are already correct in
@@ -259,21 +269,26 @@ impl IndexRebuild {
         fs: &F,
         dir: &Path,
         base: i64,
-    ) -> io::Result<(usize, usize)> {
+    ) -> io::Result<EntryCounts> {
         let path = |suffix| segment_file(dir, base, suffix);
         let (offsets, times) = (&self.builder.offset_entries, &self.builder.time_entries);
         let offsets = FileUpdate::plan(fs, path("index"), self.kept_offsets, offsets)?;
         let times = FileUpdate::plan(fs, path("timeindex"), self.kept_times, times)?;
         let index: Option<OffsetIndex<F>> = open_if_exists(fs, &path("index"))?;
         let (Some(first_missing), Some(index)) = (times.missing.first(), index) else {
-            return Ok((offsets.kept, times.kept));
+            return Ok(EntryCounts {
+                offset_index: offsets.kept,
+                time_index: times.kept,
+            });
         };
         let is_below_missing = |number: &usize| {
             let entry = index.get(*number);
             entry.is_some_and(|entry| entry.relative < first_missing.relative)
         };
-        let usable_offsets = (0..offsets.kept).take_while(is_below_missing).count();
-        Ok((usable_offsets, times.kept))
+        Ok(EntryCounts {
+            offset_index: (0..offsets.kept).take_while(is_below_missing).count(),
+            time_index: times.kept,
+        })
     }
 
     /// Updates both index files of the segment whose offsets, from its base offset to the next
@@ -294,7 +309,7 @@ impl IndexRebuild {
         if must_sync && !update.missing.is_empty() {
             // Durably truncate the time index first. Another crash could otherwise leave old time
             // entries next to new offset entries.
-            cut_index::<F, TimeRow>(fs, &path("timeindex"), self.kept_times)?;
+            truncate_index::<F, TimeRow>(fs, &path("timeindex"), self.kept_times)?;
         }
         let offsets_changed = update.apply(fs, is_sealed, must_sync)?;
         let update = FileUpdate::plan(fs, path("timeindex"), self.kept_times, new_times)?;
@@ -356,7 +371,7 @@ impl<'r, R: Row> FileUpdate<'r, R> {
 }
 
 fn open_if_exists<F: Fs, R: Row>(fs: &F, path: &Path) -> io::Result<Option<SparseIndex<F, R>>> {
-    match SparseIndex::open_unsure(fs, path) {
+    match SparseIndex::open_unchecked(fs, path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some),
     }

@@ -254,7 +254,7 @@ impl<'o, F: Fs> Opening<'o, F> {
         let sealed = std::mem::take(&mut listing.logs).into_iter();
         let sealed = sealed.filter(|(base, _)| *base != active_base);
         // A sealed segment whose torn write could not be truncated counts only up to that write.
-        let sealed = sealed.map(|(base, bytes)| (base, cleaned.good_bytes(base, bytes)));
+        let sealed = sealed.map(|(base, bytes)| (base, cleaned.readable_bytes(base, bytes)));
         let segments = Segments::new(sealed, last.active, append_times);
         let end = Mark {
             offset: next_offset,
@@ -267,7 +267,9 @@ impl<'o, F: Fs> Opening<'o, F> {
         let mut health = std::mem::replace(&mut self.health, Health::new(is_read_only));
         health.unindexed.append(&mut listing.unindexed);
         // A damaged `.replace` file suspends compaction, which could overwrite the files beside it.
-        health.obstacle = (listing.has_strange_manifest).then_some(Obstacle::StrangeManifest);
+        health.obstacle = listing
+            .has_damaged_manifest
+            .then_some(Obstacle::DamagedManifest);
         let mut log = Log {
             context: Rc::clone(context),
             id: context.new_log_id(),

@@ -114,7 +114,7 @@ impl<F: Fs> Log<F> {
 
     /// Whether a damaged topic file or `.replace` file suspends retention or compaction.
     pub(crate) fn has_damaged_metadata(&self) -> bool {
-        self.config.keeps_all || self.health.obstacle == Some(Obstacle::StrangeManifest)
+        self.config.keeps_all || self.health.obstacle == Some(Obstacle::DamagedManifest)
     }
 
     /// Fails with the cause if the partition is offline.

@@ -18,7 +18,7 @@ use std::path::Path;
 use super::Opening;
 use super::replay::{Replayed, replay_segment};
 use crate::format::Layout;
-use crate::format::batch::HEAD_BYTES;
+use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::{Fs, OpenMode, ReadAt, may_be_transient, read_file};
 use crate::storage::Error;
 use crate::storage::data_dir::append_times::last_append_by_file;
@@ -62,7 +62,8 @@ impl<F: Fs> Opening<'_, F> {
             if last_ms.is_some_and(|time| now_ms.saturating_sub(time) >= IDLE_MS) {
                 continue;
             }
-            let (path, mut head) = (segment_file(&self.dir, base, "log"), [0; HEAD_BYTES]);
+            let path = segment_file(&self.dir, base, "log");
+            let mut head = [0; HEAD_BYTES];
             let file = self.context.fs.open(&path, OpenMode::Read);
             file.and_then(|file| file.read_at(&mut head, 0))
                 .map_err(Error::io("read", &path))?;
@@ -82,7 +83,8 @@ impl<F: Fs> Opening<'_, F> {
         log: &mut Log<F>,
         listing: &Listing,
     ) -> Result<(), Error> {
-        let (fs, has_txn_index) = (&self.context.fs, listing.has_txn_index);
+        let fs = &self.context.fs;
+        let has_txn_index = listing.has_txn_index;
         let (start, end) = (log.segments.first_base(), log.marks.next());
         let may_write = log.health.may_change_files();
         let snapshot = if listing.has_producers {
@@ -102,9 +104,8 @@ impl<F: Fs> Opening<'_, F> {
         if indexed_end.is_none() {
             log.producers.transactions = Transactions::default();
             log.producers.transactions.is_used = has_txn_index;
-            // This counts the bytes that the snapshot does not cover. Any value above 0 makes the
-            // next shutdown write a snapshot, which is needed even if no batch is replayed.
-            log.snapshots.bytes = 1;
+            // The next shutdown must write a snapshot, even if no batch is replayed.
+            log.snapshots.mark_outdated();
         }
         log.snapshots.stored = snapshot_end.unwrap_or(0);
         log.snapshots.indexed = indexed_end.unwrap_or(0);
@@ -128,7 +129,7 @@ impl<F: Fs> Opening<'_, F> {
         log.producer_state().count_recovered();
         // A replayed producer counts as last seen at its segment's last append. Without a new
         // snapshot, every crash would move that time forward, and delay the producer's expiry.
-        log.snapshots.is_stale = log.snapshots.bytes > 0 && log.producer_count() > 0;
+        log.snapshots.is_stale = log.snapshots.is_outdated() && log.producer_count() > 0;
         log.drop_obsolete_aborts();
         // Retention may delete the replayed sealed segments next, so save what was read from them.
         let has_replayed_sealed = replay_from < log.segments.active.base;
@@ -166,18 +167,17 @@ impl<F: Fs> Opening<'_, F> {
         from_offset: i64,
         snapshot_end: Option<i64>,
     ) -> Result<(), Error> {
-        let (config, now_ms) = (&self.config, self.now_ms);
         let first = log.segments.floor(from_offset);
         let bases: Vec<i64> = log.segments.bases_from(first).collect();
         let mut producers = std::mem::take(&mut log.producers);
         let mut result = Ok(());
         // The audit of the partition's transactions, which only damage makes necessary.
-        let mut audited = None;
+        let mut cached_audit = None;
         for base in bases {
             let last_append_ms = if base == log.segments.active.base {
                 log.segments.active.last_append_ms
             } else {
-                log.segments.append_times().get(base).unwrap_or(now_ms)
+                log.segments.append_times().get(base).unwrap_or(self.now_ms)
             };
             let has_open = !producers.transactions.open().is_empty();
             let mut damaged = Vec::new();
@@ -186,29 +186,16 @@ impl<F: Fs> Opening<'_, F> {
                 match found {
                     Replayed::Batch(head, batch) => {
                         transactions.replay(log, base, head, batch);
-                        if let Some(sequence) = Sequence::of(head)
-                            && snapshot_end.is_none_or(|end| head.base_offset >= end)
-                            && producers.tracks(&sequence)
-                        {
-                            // The time of this append is unknown, so use the segment's last one.
-                            let newest = head.max_timestamp;
-                            let seen_ms = last_append_by_file(
-                                Some(last_append_ms),
-                                Some(newest),
-                                config,
-                                now_ms,
-                            )
-                            .map_or(now_ms, |time| time.min(now_ms));
-                            producers.note(&sequence, head.base_offset, newest, seen_ms);
-                            // The batch is in the log already, so it will not be rolled back.
-                            producers.confirm();
+                        let is_in_snapshot = snapshot_end.is_some_and(|end| head.base_offset < end);
+                        if !is_in_snapshot {
+                            self.replay_sequence(&mut producers, head, last_append_ms);
                         }
                     }
                     Replayed::Lost(bad) => {
                         transactions.skipped = Some(bad.offset);
                         if !transactions.open().is_empty() {
                             damaged.push(bad);
-                            transactions.replay_lost(log, base, &bad, &mut audited)?;
+                            transactions.replay_lost(log, base, &bad, &mut cached_audit)?;
                         }
                     }
                 }
@@ -216,15 +203,35 @@ impl<F: Fs> Opening<'_, F> {
             });
             // Mark the log as damaged. The error that this returns is meant for readers.
             for bad in damaged {
-                drop(log.damage(base, bad.position, bad.offset, bad.next_offset));
+                drop(log.report_damage(base, bad.position, bad.offset, bad.next_offset));
             }
             match replayed_bytes {
+                // This counts the bytes that no snapshot covers.
                 Ok(bytes) => log.snapshots.bytes += bytes,
                 Err(error) => result = Err(error),
             }
         }
         log.producers = producers;
         result
+    }
+
+    /// Records the sequence numbers of a stored batch, if it has an idempotent producer.
+    /// `last_append_ms` is the time of the last append to its segment.
+    fn replay_sequence(&self, producers: &mut Producers, head: &BatchHead, last_append_ms: i64) {
+        let Some(sequence) = Sequence::of(head) else {
+            return;
+        };
+        if !producers.tracks(&sequence) {
+            return;
+        }
+        // The time of this append is unknown, so estimate it as for the whole segment.
+        let (newest, now_ms) = (head.max_timestamp, self.now_ms);
+        let estimate =
+            last_append_by_file(Some(last_append_ms), Some(newest), &self.config, now_ms);
+        let seen_ms = estimate.map_or(now_ms, |time| time.min(now_ms));
+        producers.note(&sequence, head.base_offset, newest, seen_ms);
+        // The batch is in the log already, so it will not be rolled back.
+        producers.confirm();
     }
 }
 

@@ -134,7 +134,8 @@ fn rewrite_unsynced<F: Fs>(log: &mut Log<F>) -> Result<(), Error> {
     if log.is_offline() {
         return Ok(());
     }
-    let (durable, end) = (log.marks.durable(), log.accepted_end());
+    let durable = log.marks.durable();
+    let end = log.accepted_end();
     log.remove_refused(end)
         .map_err(Error::io("rollback", &log.dir))?;
     // The unsynced records reach from the durable mark to `end`, perhaps over several segments.

@@ -5,14 +5,21 @@
 //! (`txn_rebuild.rs`) both get a segment's batches from [`replay_segment`], and apply them with
 //! `Transactions::replay`.
 //!
-//! Lost offsets need care, because they may have held a marker. The producer's next marker would
-//! then end that transaction too, perhaps with the wrong outcome. `Transactions::replay_lost`
-//! prevents that at startup.
+//! Lost offsets need care, because they may have held a marker. Suppose that a producer wrote:
+//!
+//! | Offset | 10 | 11 | 12 | 13 |
+//! |---|---|---|---|---|
+//! | Batch | records | abort marker, now damaged | records | commit marker |
+//!
+//! A plain replay would let the marker at 13 commit the records at 10 too. At startup,
+//! `Transactions::replay_lost` prevents that. If something proves the outcome, such as an entry of
+//! the transaction index, it applies the lost marker. Otherwise the transaction is *in doubt*, and
+//! `read_committed` readers stop at offset 10.
 
 use std::io;
 use std::ops::ControlFlow;
 
-use super::txn_audit::{Audit, audit};
+use super::txn_audit::{Audit, InDoubt, Loss, audit};
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::format::{DecodeError, Layout};
 use crate::fs::Fs;
@@ -20,6 +27,7 @@ use crate::record::TxnOutcome;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
+use crate::storage::segment::Segment;
 use crate::storage::segment::walk::{Step, Stretch};
 
 /// What a replay finds in a segment.
@@ -33,9 +41,9 @@ pub(super) enum Replayed<'a> {
 /// Passes the batches and the lost offsets of the segment `base` to `visit`, from the offset `from`
 /// on, until `visit` returns `Break`. Returns the total size of the visited batches.
 ///
-/// Only Kafka batches (record format 3) have producers, so a segment in an older format is skipped.
-/// There are two exceptions: if its first header is damaged, its format is uncertain; and if
-/// transactions are open, damage in the segment may have held their markers.
+/// Only Kafka batches (record format 3) have producers, so of a segment in an older format only the
+/// lost offsets are passed. `has_open_transactions` says whether any is open at its start. If none
+/// is, nothing lost in such a segment can have ended one, and the segment is skipped.
 pub(super) fn replay_segment<F: Fs>(
     log: &Log<F>,
     base: i64,
@@ -45,17 +53,18 @@ pub(super) fn replay_segment<F: Fs>(
 ) -> Result<u64, Error> {
     log.with_segment(base, |segment| {
         let bounds = segment.bounds;
-        if bounds.layout != Layout::V3 && !has_open_transactions {
-            let first_header = bounds.good_head(&mut segment.window, 0, bounds.base)?;
-            if first_header.is_ok() {
-                return Ok(0);
-            }
+        let has_kafka_batches = bounds.layout == Layout::V3;
+        let may_skip = !has_kafka_batches && !has_open_transactions;
+        // If the first header is damaged, the segment's format is uncertain.
+        if may_skip && has_valid_first_header(segment)? {
+            return Ok(0);
         }
-        let (mut walk, mut bytes) = (segment.walk_before(from)?, 0);
+        let mut walk = segment.walk_before(from)?;
+        let mut bytes = 0;
         loop {
             let flow = match segment.step(&mut walk)? {
                 Step::Entry { position, head }
-                    if bounds.layout == Layout::V3 && head.first_offset >= from =>
+                    if has_kafka_batches && head.first_offset >= from =>
                 {
                     let batch = segment.window.entry(position, &head)?;
                     let Ok(head) = BatchHead::parse(batch) else {
@@ -76,21 +85,32 @@ pub(super) fn replay_segment<F: Fs>(
                 return Ok(bytes);
             }
         }
-        // Offsets may also be missing between the last batch and the next segment. They are lost,
-        // unless compaction or a repair explains the gap.
-        let ends_early = walk.expected().max(from) < bounds.upper;
-        if ends_early && log.may_lack_records(bounds.base) {
-            let missing = Stretch {
-                position: segment.size(),
-                offset: walk.expected(),
-                next_offset: bounds.upper,
-                next_position: segment.size(),
-                error: DecodeError::Incomplete(HEAD_BYTES as u64),
-            };
+        // Offsets may also be missing between the last batch and the next segment.
+        let has_gap = walk.expected().max(from) < bounds.upper;
+        if has_gap && log.gap_means_loss(bounds.base) {
+            let missing = missing_end(segment, walk.expected());
             return visit(Replayed::Lost(missing)).map(|_| bytes);
         }
         Ok(bytes)
     })
+}
+
+fn has_valid_first_header<F: Fs>(segment: &mut Segment<'_, F>) -> io::Result<bool> {
+    let bounds = segment.bounds;
+    let header = bounds.good_head(&mut segment.window, 0, bounds.base)?;
+    Ok(header.is_ok())
+}
+
+/// Describes the offsets from `offset` up to the next segment as a damaged range of no bytes. Its
+/// error is what reading a header at the end of the file would give.
+fn missing_end<F: Fs>(segment: &Segment<'_, F>, offset: i64) -> Stretch {
+    Stretch {
+        position: segment.size(),
+        offset,
+        next_offset: segment.bounds.upper,
+        next_position: segment.size(),
+        error: DecodeError::Incomplete(HEAD_BYTES as u64),
+    }
 }
 
 impl Transactions {
@@ -115,70 +135,77 @@ impl Transactions {
     /// Handles the transactions that were open where the offsets of `bad` are lost.
     ///
     /// An audit of the whole partition (`txn_audit.rs`) looks for proof of their outcomes. It runs
-    /// at the first call, and is kept in `audited` for later ones.
-    ///
-    /// - Without proof, a transaction is *in doubt*. The last stable offset stays at its first
-    ///   batch, so that `read_committed` readers stop there.
-    /// - If a lost marker's outcome is proved, that marker is applied, as `repair` would restore
-    ///   it.
+    /// at the first call, and is kept in `cached_audit` for later ones.
     pub(super) fn replay_lost<F: Fs>(
         &mut self,
         log: &Log<F>,
         base: i64,
         bad: &Stretch,
-        audited: &mut Option<Audit>,
+        cached_audit: &mut Option<Audit>,
     ) -> io::Result<()> {
-        let found = match audited {
-            Some(found) => found,
+        let findings = match cached_audit {
+            Some(findings) => findings,
             None => {
-                let (fs, has_damage) = (&log.context.fs, true);
-                audited.insert(audit(fs, &log.dir, log.marks.next(), has_damage)?)
+                let has_damage = true;
+                let findings = audit(&log.context.fs, &log.dir, log.marks.next(), has_damage)?;
+                cached_audit.insert(findings)
             }
         };
         let lost = bad.offset..bad.next_offset;
-        let in_doubt = found.in_doubt.values();
-        for doubt in in_doubt.filter(|doubt| doubt.is_caused_by(&lost)) {
-            let (id, offsets) = (doubt.txn.producer.id, doubt.offsets());
-            // A transaction below the log start offset concerns no reader.
-            if offsets.end > log.earliest {
-                log::error!(
-                    "{}: the outcome of the transaction of producer {id} is unknown, so readers of \
-                     committed records stop at offset {}; stop the broker and run \
-                     `mini-broker repair DIR`, with `--from BACKUP` if you have one",
-                    log.label(),
-                    offsets.start
-                );
-                self.hold_back(offsets);
-            }
-            // If the producer has since begun another transaction, this one is over. Otherwise it
-            // stays open until the transaction coordinator writes its marker.
-            if doubt.has_ended {
-                self.close_without_outcome(id);
+        for doubt in findings.in_doubt.values() {
+            if doubt.is_caused_by(&lost) {
+                self.stop_readers_at(log, doubt);
             }
         }
-        for loss in found
-            .losses
-            .iter()
-            .filter(|loss| lost.contains(&loss.offset))
-        {
-            let what = match loss.restore {
-                Some(TxnOutcome::Commit) => "lost its marker and counts as committed",
-                Some(TxnOutcome::Abort) => "lost its marker and counts as aborted",
-                None => "may have lost records or its marker",
-            };
-            log::error!(
-                "{} is damaged at offset {}: the transaction of producer {} from offset {} {what}",
-                log.label(),
-                loss.offset,
-                loss.txn.producer.id,
-                loss.txn.first_offset
-            );
-            if let Some(marker) = loss.marker()
-                && let Ok(head) = BatchHead::parse(&marker)
-            {
-                self.replay(log, base, &head, &marker);
+        for loss in &findings.losses {
+            if lost.contains(&loss.offset) {
+                self.replay_loss(log, base, loss);
             }
         }
         Ok(())
+    }
+
+    /// Keeps the last stable offset at the first batch of a transaction whose outcome is unknown.
+    fn stop_readers_at<F: Fs>(&mut self, log: &Log<F>, doubt: &InDoubt) {
+        let id = doubt.txn.producer.id;
+        let offsets = doubt.offsets();
+        // A transaction below the log start offset concerns no reader.
+        if offsets.end > log.log_start_offset() {
+            log::error!(
+                "{}: the outcome of the transaction of producer {id} is unknown, so readers of \
+                 committed records stop at offset {}; stop the broker and run \
+                 `mini-broker repair DIR`, with `--from BACKUP` if you have one",
+                log.label(),
+                offsets.start
+            );
+            self.add_in_doubt(offsets);
+        }
+        // If the producer has since begun another transaction, this one is over. Otherwise it
+        // stays open until the transaction coordinator writes its marker.
+        if doubt.has_ended {
+            self.close_without_outcome(id);
+        }
+    }
+
+    /// Reports a transaction that damage has hit. If it lost its marker and the outcome is proved
+    /// (`loss.restore`), applies that marker, as `repair` would restore it.
+    fn replay_loss<F: Fs>(&mut self, log: &Log<F>, base: i64, loss: &Loss) {
+        let what = match loss.restore {
+            Some(TxnOutcome::Commit) => "lost its marker and counts as committed",
+            Some(TxnOutcome::Abort) => "lost its marker and counts as aborted",
+            None => "may have lost records or its marker",
+        };
+        log::error!(
+            "{} is damaged at offset {}: the transaction of producer {} from offset {} {what}",
+            log.label(),
+            loss.offset,
+            loss.txn.producer.id,
+            loss.txn.first_offset
+        );
+        if let Some(marker) = loss.marker()
+            && let Ok(head) = BatchHead::parse(&marker)
+        {
+            self.replay(log, base, &head, &marker);
+        }
     }
 }

@@ -3,17 +3,31 @@
 //! A crash can leave two kinds of damage, both only in records that were not synced yet. A *torn
 //! write* is an incomplete batch at the end of a segment. An *unwritten sector* reads as zeros,
 //! because a power cut lost it but kept later ones. Recovery truncates both, but must keep the
-//! records around any other damage. The first matching line of this table decides:
+//! records around any other damage. This is a last segment after a power cut:
 //!
-//! | The damaged range | [`Cause`] | Result |
+//! ```text
+//!          recovery_point       unsynced_from
+//! |---- synced ----|-- durable through --|-- unsynced: may have --|-- torn write
+//! |                |   the journal       |   unwritten sectors    |
+//!                  |------------------- the tail -------------------------------
+//! ```
+//!
+//! The first matching line of this table gives the [`Cause`] of a damaged range:
+//!
+//! | The damaged range | Cause | The scan |
 //! |---|---|---|
-//! | reaches the end of a segment that a crash may have torn | torn write | truncated |
-//! | is unsynced, and has a sector of zeros | unwritten sector | truncated, with all after it |
-//! | is anything else | corruption | kept and reported |
+//! | reaches the end of a segment that may be torn ([`Role`]) | torn write | proposes to truncate |
+//! | follows corruption in the tail | corruption | lists it, and goes on |
+//! | is unsynced, and has a sector of zeros | unwritten sector | proposes to truncate |
+//! | is anything else | corruption | lists it, and goes on |
 //!
-//! The scan changes no file: `segments.rs` acts on its result. It checks headers, offsets and
-//! checksums, and `storage/verify.rs` says why it checks no more. On its way it collects the
-//! entries for the segment's indexes.
+//! A truncation removes the range and everything after it. Before the scan proposes one that hits
+//! durable records, or follows corruption in the tail, it searches harder for intact batches and
+//! runs a second time ([`Scan::run`]).
+//!
+//! The scan changes no file. `segments.rs` acts on its result, and may decline the truncation after
+//! corruption in the tail. The scan checks headers, offsets and checksums, and `storage/verify.rs`
+//! says why it checks no more. On its way it collects the entries for the segment's indexes.
 
 use std::io;
 use std::ops::Range;
@@ -23,8 +37,8 @@ use crate::format::{DecodeError, Layout, Reason};
 use crate::fs::Fs;
 use crate::storage::names::segment_file;
 use crate::storage::segment::SegmentSpec;
-use crate::storage::segment::index_rows::{OldRows, SCAN_CHUNK_BYTES, read_rows};
-use crate::storage::segment::log_end::LogEnd;
+use crate::storage::segment::index_rows::{OldIndex, SCAN_CHUNK_BYTES, read_offset_index};
+use crate::storage::segment::log_end::LogEndEvidence;
 use crate::storage::segment::offset_index::OffsetRows;
 use crate::storage::segment::salvage::extend_index;
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
@@ -33,21 +47,27 @@ use crate::storage::segment::window::Window;
 /// The smallest unit that a disk writes as a whole.
 const SECTOR_BYTES: u64 = 512;
 
+/// The place of a segment in its log, which decides whether it may end with a torn write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The last segment, which always may.
+    Last,
+    /// An earlier segment, which may if the damage begins at or above the recovery point.
+    Sealed,
+    /// An earlier segment that is known to be synced, as after a clean shutdown. It may not.
+    SealedAndSynced,
+}
+
 /// A segment to scan, and what a crash may have done to it.
 pub(super) struct Scan<'s, F: Fs> {
     pub(super) fs: &'s F,
     /// The segment's directory, offsets and size.
-    pub(super) name: SegmentSpec<'s>,
+    pub(super) spec: SegmentSpec<'s>,
+    pub(super) role: Role,
     /// The log is known to be synced below this offset, so the scan starts shortly before it.
     pub(super) recovery_point: i64,
-    /// Whether this is the log's last segment, which may always end with a torn write.
-    pub(super) is_last: bool,
-    /// Whether an earlier, sealed segment may end with a torn write too, above the recovery point.
-    /// It is false if a clean shutdown is known to have synced the whole log.
-    pub(super) sealed_may_be_torn: bool,
-    /// The offset from which a sector of zeros counts as unwritten. It is the recovery point, or
-    /// higher if the journal has made later records durable. `None` if the whole segment was
-    /// synced, or if it is unknown how much was: zeros then prove nothing.
+    /// The offset from which a sector of zeros counts as unwritten. `None` if zeros never do,
+    /// because no record of the segment is known to have been unsynced.
     pub(super) unsynced_from: Option<i64>,
     /// The record format to assume if the segment's contents do not show one.
     pub(super) default_layout: Layout,
@@ -61,8 +81,8 @@ pub(super) struct ScanResult {
     pub(super) end_offset: i64,
     /// The position at which a torn write, or the damage with an unwritten sector, begins.
     pub(super) truncate_at: Option<u64>,
-    /// If a torn write holds batches that are intact by themselves, the offset after the highest.
-    /// They were written completely and may have been acknowledged, so the log skips their offsets.
+    /// The offset after the highest batch in a torn write that was written completely, if there is
+    /// one. It may have been acknowledged, so the log skips its offsets. See [`torn_end_offset`].
     pub(super) torn_end_offset: Option<i64>,
     /// The offsets of the intact batches after an unwritten sector, which are truncated with it.
     /// The log may assign them again: they were never durable, because a sync that covered them
@@ -71,9 +91,8 @@ pub(super) struct ScanResult {
     /// The ranges whose cause is [`Cause::Corruption`].
     pub(super) damaged: Vec<Stretch>,
     /// Whether this is the last segment, and one of the `damaged` ranges ends above the recovery
-    /// point. Its newest records then have damage that no crash explains, so later damage is not
-    /// blamed on the crash either: `recover_last` keeps it, and has the log roll instead.
-    pub(super) has_recent_corruption: bool,
+    /// point. `recover_last` then ignores `truncate_at`, unless the log has lost assigned offsets.
+    pub(super) has_corrupt_tail: bool,
     /// The largest timestamp of the segment's first batch.
     pub(super) first_timestamp: Option<i64>,
     pub(super) read_bytes: u64,
@@ -83,7 +102,7 @@ pub(super) struct ScanResult {
 
 /// What made a range of a segment unreadable.
 enum Cause {
-    /// No intact batch follows, as if a crash had interrupted the last write.
+    /// The walk finds no batch to resume at, as if a crash had interrupted the last write.
     TornWrite,
     /// A power cut lost a sector, but kept later ones.
     UnwrittenSector,
@@ -95,18 +114,21 @@ impl<F: Fs> Scan<'_, F> {
     /// Scans the segment, whose `.log` file is `log`.
     pub(super) fn run(&self, log: &F::File) -> io::Result<ScanResult> {
         let result = self.scan_once(log, None)?;
-        let synced_end = self.unsynced_from.unwrap_or(self.recovery_point);
-        let suspects_corruption = result.end_offset < synced_end || result.has_recent_corruption;
-        if result.truncate_at.is_none() || !suspects_corruption {
+        if result.truncate_at.is_none() {
             return Ok(result);
         }
-        // The end looks torn, but it was synced or follows corruption. So it may be corruption too,
-        // with intact batches after it. The index is sparse and unsynced, and may point to none of
-        // them. Search the bytes for such batches, add them to a copy of the index, and scan again.
-        let name = self.name;
-        let index = read_rows(self.fs, &segment_file(name.dir, name.base, "index"))?;
-        let mut window = Window::new(log, name.size, SCAN_CHUNK_BYTES, Vec::new());
-        let extended_index = extend_index(&mut window, name.base..name.upper, index)?.rows;
+        let durable_end = self.unsynced_from.unwrap_or(self.recovery_point);
+        let truncates_durable_records = result.end_offset < durable_end;
+        if !truncates_durable_records && !result.has_corrupt_tail {
+            return Ok(result);
+        }
+        // What looks like the trace of a crash may be corruption, with intact batches after it. The
+        // index is sparse and unsynced, and may point to none of them. Search the bytes for such
+        // batches, add them to a copy of the index, and scan again.
+        let spec = self.spec;
+        let index = read_offset_index(self.fs, &segment_file(spec.dir, spec.base, "index"))?;
+        let mut window = Window::new(log, spec.size, SCAN_CHUNK_BYTES, Vec::new());
+        let extended_index = extend_index(&mut window, spec.base..spec.upper, index)?.rows;
         self.scan_once(log, Some(&extended_index))
     }
 
@@ -118,11 +140,13 @@ impl<F: Fs> Scan<'_, F> {
         log: &F::File,
         extended_index: Option<&dyn OffsetRows>,
     ) -> io::Result<ScanResult> {
-        let (base, upper, size) = (self.name.base, self.name.upper, self.name.size);
-        let stored = StoredIndexes::open(self.fs, self.name)?;
+        let SegmentSpec {
+            base, upper, size, ..
+        } = self.spec;
+        let stored = StoredIndexes::open(self.fs, self.spec)?;
         let empty_index = Vec::new();
         let index = extended_index
-            .or(stored.offset_rows())
+            .or(stored.offset_index())
             .unwrap_or(&empty_index);
         // The first reads are single headers far apart, so they use a small buffer.
         let mut probe = Window::new(log, size, PROBE_CHUNK_BYTES, Vec::new());
@@ -140,13 +164,13 @@ impl<F: Fs> Scan<'_, F> {
             torn_end_offset: None,
             discarded: None,
             damaged: Vec::new(),
-            has_recent_corruption: false,
+            has_corrupt_tail: false,
             first_timestamp: first.map(|head| head.max_timestamp),
             read_bytes: probe.read_bytes(),
         };
         let mut window = Window::new(log, size, SCAN_CHUNK_BYTES, probe.into_buffer());
         self.walk(&mut window, bounds, index, &mut result)?;
-        if !self.is_last {
+        if self.role != Role::Last {
             // The time index of a sealed segment ends with its largest timestamp.
             result.indexes.builder.add_time_entry();
         }
@@ -163,17 +187,18 @@ impl<F: Fs> Scan<'_, F> {
         index: &dyn OffsetRows,
         result: &mut ScanResult,
     ) -> io::Result<()> {
-        let mut old_index = OldRows::new(index);
-        let (base, start) = (bounds.base, result.indexes.start_position);
-        let mut walk = Walk::new(bounds, start, base).with_log_end(self.log_end());
+        let mut old_index = OldIndex::new(index);
+        let base = bounds.base;
+        let mut walk = Walk::new(bounds, result.indexes.start_position, base)
+            .with_log_end(self.log_end_evidence());
         loop {
             match walk.step(window, index)? {
                 Step::Entry { position, head } => {
                     // After corruption, a batch keeps the index entry that it had. Later walks may
                     // need that entry to get past the damage.
-                    let force_entry = old_index.has(base, position, &head);
+                    let force_entry = old_index.must_keep_entry(base, position, &head);
                     let builder = &mut result.indexes.builder;
-                    builder.add_stored(base, position, &head, self.name.interval, force_entry);
+                    builder.add_stored(base, position, &head, self.spec.interval, force_entry);
                     result.end_offset = head.last_offset + 1;
                 }
                 Step::Damage(bad) => match self.cause(window, &bad, result)? {
@@ -188,9 +213,9 @@ impl<F: Fs> Scan<'_, F> {
                         return Ok(());
                     }
                     Cause::Corruption => {
-                        old_index.damage_was_met();
-                        result.has_recent_corruption |=
-                            self.is_last && bad.next_offset > self.recovery_point;
+                        old_index.note_damage();
+                        result.has_corrupt_tail |=
+                            self.role == Role::Last && bad.next_offset > self.recovery_point;
                         result.damaged.push(bad);
                     }
                 },
@@ -206,29 +231,32 @@ impl<F: Fs> Scan<'_, F> {
         bad: &Stretch,
         so_far: &ScanResult,
     ) -> io::Result<Cause> {
-        let is_above_recovery_point = (self.recovery_point..self.name.upper).contains(&bad.offset);
-        let may_be_torn = self.is_last || (self.sealed_may_be_torn && is_above_recovery_point);
+        let may_be_torn = match self.role {
+            Role::Last => true,
+            Role::Sealed => (self.recovery_point..self.spec.upper).contains(&bad.offset),
+            Role::SealedAndSynced => false,
+        };
         let reaches_end = bad.next_position >= window.limit();
         if may_be_torn && reaches_end {
             return Ok(Cause::TornWrite);
         }
+        if so_far.has_corrupt_tail {
+            // Even zeros may be more of the same corruption.
+            return Ok(Cause::Corruption);
+        }
         let is_unsynced = self.unsynced_from.is_some_and(|from| bad.offset >= from);
-        // After recent corruption, zeros may be more of the same, and are not truncated.
-        if is_unsynced
-            && !so_far.has_recent_corruption
-            && has_unwritten_sector(window, so_far.layout, bad)?
-        {
+        if is_unsynced && has_unwritten_sector(window, so_far.layout, bad)? {
             return Ok(Cause::UnwrittenSector);
         }
         Ok(Cause::Corruption)
     }
 
     /// In the last segment, the evidence with which the walk checks the final batch's base offset.
-    fn log_end(&self) -> Option<LogEnd> {
-        if !self.is_last {
+    fn log_end_evidence(&self) -> Option<LogEndEvidence> {
+        if self.role != Role::Last {
             return None;
         }
-        LogEnd::read(self.fs, self.name.dir, self.name.base, self.recovery_point)
+        LogEndEvidence::read(self.fs, self.spec.dir, self.spec.base, self.recovery_point)
     }
 }
 
@@ -264,7 +292,7 @@ fn remaining_offsets(
     index: &dyn OffsetRows,
 ) -> io::Result<Option<Range<i64>>> {
     let mut offsets: Option<Range<i64>> = None;
-    while let Some((_, head)) = walk.next_entry(window, index)? {
+    while let Some((_, head)) = walk.skip_to_intact(window, index)? {
         let start = offsets.map_or(head.first_offset, |so_far| so_far.start);
         offsets = Some(start..head.last_offset + 1);
     }
@@ -272,7 +300,10 @@ fn remaining_offsets(
 }
 
 /// Follows the length fields through a torn write. Returns the offset after the highest batch in it
-/// that is intact by itself, if there is one.
+/// that would be intact at the start of the segment, if there is one.
+///
+/// The walk has rejected such a batch although its checksum matches. For example, it expects offset
+/// 50, and damage has changed the final batch from 50-59 to 48-57. The result is then 58.
 fn torn_end_offset(
     window: &mut Window<'_>,
     bounds: Bounds,

@@ -8,15 +8,14 @@
 //! This file only decides where they begin. `gaps.rs` truncates sealed segments later, and
 //! `log/torn_end.rs` the active one.
 //!
-//! In this file, `base` is a segment's base offset, `upper` that of the next segment, and `size`
-//! the size of its `.log` file.
+//! In this file, `base` is a segment's base offset, and `size` the size of its `.log` file.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::checkpoints::Synced;
-use super::scan::{Scan, ScanResult};
+use super::scan::{Role, Scan, ScanResult};
 use super::{NO_NEXT_SEGMENT, Opening};
 use crate::format::Layout;
 use crate::fs::{File, Fs, OpenMode, is_read_only};
@@ -27,7 +26,7 @@ use crate::storage::data_dir::restore;
 use crate::storage::data_dir::torn::PendingCut;
 use crate::storage::names::segment_file;
 use crate::storage::segment::SegmentSpec;
-use crate::storage::segment::active::{Active, Extent};
+use crate::storage::segment::active::{Active, EntryCounts, Extent};
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::time_index::TimeRow;
 use crate::storage::segment::walk::{Bounds, Step, Walk};
@@ -81,12 +80,12 @@ impl<F: Fs> Opening<'_, F> {
                 return Ok(last);
             }
         }
-        let uppers = listing.logs.keys().copied().skip(1);
-        for ((&base, &size), upper) in listing.logs.iter().zip(uppers) {
+        let next_bases = listing.logs.keys().copied().skip(1);
+        for ((&base, &size), next_base) in listing.logs.iter().zip(next_bases) {
             // This includes a segment that ends exactly at the recovery point. Its records are
             // synced, but it may have been sealed later, so its final indexes may not be.
-            if upper >= self.recovery_point {
-                self.recover_sealed(base, upper, size)
+            if next_base >= self.recovery_point {
+                self.recover_sealed(base, next_base, size)
                     .map_err(Error::io("recover", &self.log_path(base)))?;
             }
         }
@@ -125,8 +124,8 @@ impl<F: Fs> Opening<'_, F> {
     /// Returns `None` if the segment needs a full recovery after all: its indexes are invalid, that
     /// part has damage, or the batches do not end exactly at the recovery point.
     fn open_clean(&mut self, base: i64, size: u64) -> io::Result<Option<LastSegment<F>>> {
-        let name = self.name(base, NO_NEXT_SEGMENT, size);
-        let Some(files) = SealedFiles::open_checked(&self.context.fs, &name)? else {
+        let spec = self.spec(base, NO_NEXT_SEGMENT, size);
+        let Some(files) = SealedFiles::open_checked(&self.context.fs, &spec)? else {
             return Ok(None);
         };
         let layout = if size == 0 {
@@ -155,8 +154,7 @@ impl<F: Fs> Opening<'_, F> {
             bytes: size,
             first_timestamp: first_header.map(|head| head.max_timestamp),
             max_timestamp: files.time.last(),
-            offset_rows: files.index.len(),
-            time_rows: files.time.len(),
+            entry_counts: EntryCounts::of(&files.index, &files.time),
         };
         self.report.scanned_bytes += window.read_bytes();
         // Close the files, because `activate` opens them again for writing.
@@ -167,16 +165,16 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     /// Scans a sealed segment and updates its indexes. `gaps.rs` truncates it later if it is torn.
-    fn recover_sealed(&mut self, base: i64, upper: i64, size: u64) -> io::Result<()> {
-        let scan = self.scan(base, upper, size)?;
-        self.note_if_short(base..upper, size, &scan);
+    fn recover_sealed(&mut self, base: i64, next_base: i64, size: u64) -> io::Result<()> {
+        let scan = self.scan(base, next_base, size)?;
+        self.note_if_short(base..next_base, size, &scan);
         if let Some(time) = self.last_append_ms(base, scan.indexes.builder.max_timestamp) {
             self.appended_ms.insert(base, time);
         }
         if !self.health.may_change_files() {
             return Ok(());
         }
-        let Err(error) = self.write_indexes(&scan, base, upper) else {
+        let Err(error) = self.write_indexes(&scan, base, next_base) else {
             return Ok(());
         };
         log::warn!(
@@ -201,8 +199,9 @@ impl<F: Fs> Opening<'_, F> {
         // Whether records are missing whose offsets are known to have been assigned.
         let has_lost_end = scan.end_offset < self.min_end_offset;
         // If the newest records have damage that no crash explains, an end that looks torn may be
-        // more of that damage. So nothing is truncated, and appends go to a new segment.
-        let keeps_all = scan.has_recent_corruption && !has_lost_end;
+        // more of that damage. So it is kept, unless the end is lost anyway. In both cases, appends
+        // go to a new segment.
+        let keeps_all = scan.has_corrupt_tail && !has_lost_end;
         let truncate_at = if keeps_all { None } else { scan.truncate_at };
         let kept_bytes = truncate_at.unwrap_or(size);
         if has_lost_end {
@@ -210,17 +209,16 @@ impl<F: Fs> Opening<'_, F> {
         }
         self.report.torn_bytes += size - kept_bytes;
 
-        let (offset_entries, time_entries) = self.update_last_indexes(&scan, base)?;
+        let entry_counts = self.update_last_indexes(&scan, base)?;
         let extent = Extent {
             bytes: kept_bytes,
             first_timestamp: scan.first_timestamp,
             max_timestamp: scan.indexes.builder.max_timestamp,
-            offset_rows: offset_entries,
-            time_rows: time_entries,
+            entry_counts,
         };
         let mut active = self.activate(base, extent, scan.layout)?;
-        let has_partial_indexes = (offset_entries, time_entries) != scan.indexes.entry_counts();
-        active.must_roll = has_lost_end || scan.has_recent_corruption || has_partial_indexes;
+        let has_partial_indexes = entry_counts != scan.indexes.entry_counts();
+        active.must_roll = has_lost_end || scan.has_corrupt_tail || has_partial_indexes;
         // A lost end may leave no bytes to remove, but it needs the roll that follows a truncation.
         let needs_truncation = truncate_at.is_some() || has_lost_end;
         Ok(LastSegment {
@@ -233,16 +231,23 @@ impl<F: Fs> Opening<'_, F> {
 
     /// Syncs and scans a segment. Reports the damage that stays in it, and any intact records that
     /// will be truncated.
-    fn scan(&mut self, base: i64, upper: i64, size: u64) -> io::Result<ScanResult> {
-        let (path, is_last) = (self.log_path(base), upper == NO_NEXT_SEGMENT);
+    fn scan(&mut self, base: i64, next_base: i64, size: u64) -> io::Result<ScanResult> {
+        let is_last = next_base == NO_NEXT_SEGMENT;
+        let role = if is_last {
+            Role::Last
+        } else if self.synced == Synced::Everything {
+            Role::SealedAndSynced
+        } else {
+            Role::Sealed
+        };
+        let path = self.log_path(base);
         let file = self.context.fs.open(&path, self.log_mode())?;
         self.sync_before_scan(&file, &path)?;
         let scan = Scan {
             fs: &self.context.fs,
-            name: self.name(base, upper, size),
+            spec: self.spec(base, next_base, size),
             recovery_point: self.recovery_point,
-            is_last,
-            sealed_may_be_torn: self.synced != Synced::Everything,
+            role,
             unsynced_from: self.unsynced_from(is_last),
             default_layout: self.config.record_version,
         }
@@ -318,9 +323,12 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     /// Updates a segment's index files to what its scan found, and reports it if they changed.
-    fn write_indexes(&mut self, scan: &ScanResult, base: i64, upper: i64) -> io::Result<()> {
-        let (fs, must_sync) = (&self.context.fs, !self.defers_syncs);
-        let has_changed = scan.indexes.write(fs, &self.dir, base..upper, must_sync)?;
+    fn write_indexes(&mut self, scan: &ScanResult, base: i64, next_base: i64) -> io::Result<()> {
+        let fs = &self.context.fs;
+        let must_sync = !self.defers_syncs;
+        let has_changed = scan
+            .indexes
+            .write(fs, &self.dir, base..next_base, must_sync)?;
         if has_changed {
             self.report.rebuilt_indexes += 1;
             log::info!(
@@ -331,30 +339,24 @@ impl<F: Fs> Opening<'_, F> {
         Ok(())
     }
 
-    /// Updates the last segment's indexes if the disk allows it. Returns how many entries of the
-    /// offset index and of the time index lookups may use.
-    fn update_last_indexes(&mut self, scan: &ScanResult, base: i64) -> io::Result<(usize, usize)> {
+    /// Updates the last segment's indexes if the disk allows it. Returns how many of their entries
+    /// lookups may use.
+    fn update_last_indexes(&mut self, scan: &ScanResult, base: i64) -> io::Result<EntryCounts> {
         if self.health.may_change_files() {
             match self.write_indexes(scan, base, NO_NEXT_SEGMENT) {
                 Ok(()) => return Ok(scan.indexes.entry_counts()),
                 Err(error) => log::warn!("{}: {error}; lookups scan for now", self.label()),
             }
         }
-        (scan.indexes).stored_counts(&self.context.fs, &self.dir, base)
+        scan.indexes
+            .stored_counts(&self.context.fs, &self.dir, base)
     }
 
     /// Opens a segment as the active one.
     fn activate(&self, base: i64, extent: Extent, layout: Layout) -> io::Result<Active<F>> {
         let files = &self.context.files;
         let log = Active::open_log(files, &self.dir, base, self.log_mode())?;
-        // The time of the last append is the file's modification time, unless the largest timestamp
-        // contradicts that. The estimate would then come from a time index that may be unchecked.
-        // The next roll stores this time for good, so the current time is used instead.
-        let modified_ms = self.modified_ms.get(&base);
-        let last_append_ms = self
-            .last_append_ms(base, extent.max_timestamp)
-            .filter(|estimate| modified_ms.is_none_or(|modified| modified == estimate))
-            .unwrap_or(self.now_ms);
+        let last_append_ms = self.active_last_append_ms(base, extent.max_timestamp);
         Active::open(
             files,
             &self.dir,
@@ -363,8 +365,21 @@ impl<F: Fs> Opening<'_, F> {
             &self.config,
             extent,
             layout,
-            last_append_ms.min(self.now_ms),
+            last_append_ms,
         )
+    }
+
+    /// As [`Self::last_append_ms`], for the active segment. Its largest timestamp may come from an
+    /// unchecked time index, and the next roll stores the result for good. So if that timestamp
+    /// contradicts the file's modification time, the current time is used instead of either.
+    fn active_last_append_ms(&self, base: i64, newest: Option<TimeRow>) -> i64 {
+        let Some(estimate) = self.last_append_ms(base, newest) else {
+            return self.now_ms;
+        };
+        match self.modified_ms.get(&base) {
+            Some(&modified_ms) if modified_ms != estimate => self.now_ms,
+            _ => estimate.min(self.now_ms),
+        }
     }
 
     /// Estimates the time of the last append to a segment. It is the file's modification time,
@@ -417,11 +432,11 @@ impl<F: Fs> Opening<'_, F> {
         segment_file(&self.dir, base, "log")
     }
 
-    fn name(&self, base: i64, upper: i64, size: u64) -> SegmentSpec<'_> {
+    fn spec(&self, base: i64, next_base: i64, size: u64) -> SegmentSpec<'_> {
         SegmentSpec {
             dir: &self.dir,
             base,
-            upper,
+            upper: next_base,
             size,
             interval: self.config.index_interval_bytes,
         }

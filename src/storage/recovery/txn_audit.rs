@@ -19,7 +19,7 @@ use crate::storage::data_dir::cleaned_end;
 use crate::storage::log::producers::transactions::{OpenTxn, Transactions};
 use crate::storage::log::producers::{Producers, SNAPSHOT_BYTES_MAX};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, log_sizes, segment_file, txn_index_base};
-use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_offset_index};
 use crate::storage::segment::walk::{Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
 
@@ -255,7 +255,7 @@ impl Scan {
         size: u64,
     ) -> io::Result<()> {
         let base = offsets.start;
-        let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+        let rows = read_offset_index::<F>(fs, &segment_file(dir, base, "index"))?;
         let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
         let mut window = Window::new(&log, size, SCAN_CHUNK_BYTES, Vec::new());
         let Some(bounds) = detect_bounds(&mut window, base, offsets.end, &rows)? else {

@@ -67,7 +67,7 @@ impl<F: Fs> Log<F> {
         if result.is_ok() && rebuild.next >= end {
             result = rebuild.check_complete(self);
         }
-        self.marks.show_below(published);
+        self.marks.set_published(published);
 
         let path = segment_file(&self.dir, base, TXN_INDEX);
         let transactions = &mut self.producers.transactions;
@@ -112,11 +112,12 @@ impl Rebuild {
     /// Replays batches from `next` on, until the budget is spent, a segment ends, or `end` is
     /// reached.
     fn advance<F: Fs>(&mut self, log: &Log<F>, budget: Budget) -> Result<(), Error> {
-        let (base, end, replayed) = (self.base, self.end, &mut self.replayed);
-        let segment = log.segments.floor(self.next);
+        let (base, end) = (self.base, self.end);
+        let replayed = &mut self.replayed;
+        let current_segment = log.segments.floor(self.next);
         let has_open = !replayed.open().is_empty();
         // Where the next slice begins: at the next segment, unless the replay stops earlier.
-        let mut reached = log.segments.next_base(segment).unwrap_or(end);
+        let mut reached = log.segments.next_base(current_segment).unwrap_or(end);
         let visit = |found: Replayed<'_>| match found {
             Replayed::Batch(head, batch) => {
                 if head.base_offset < end {
@@ -127,10 +128,11 @@ impl Rebuild {
                     // one.
                     replayed.indexes.clear();
                 }
-                if head.last_offset() + 1 < end && !budget.is_spent() {
+                let next_offset = head.last_offset() + 1;
+                if next_offset < end && !budget.is_spent() {
                     return Ok(ControlFlow::Continue(()));
                 }
-                reached = head.last_offset() + 1;
+                reached = next_offset;
                 Ok(ControlFlow::Break(()))
             }
             // Lost offsets are harmless here if they lie after the index, or no transaction is
@@ -145,7 +147,7 @@ impl Rebuild {
                 Err(io::Error::other(format!("offset {offset} is damaged")))
             }
         };
-        replay_segment(log, segment, self.next, has_open, visit)?;
+        replay_segment(log, current_segment, self.next, has_open, visit)?;
         self.next = reached.min(end);
         Ok(())
     }

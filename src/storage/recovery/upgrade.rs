@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::scan::Scan;
+use super::scan::{Role, Scan};
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::{Fs, OpenMode};
 use crate::storage::data_dir::listing::Listing;
@@ -16,7 +16,7 @@ use crate::storage::data_dir::{
 };
 use crate::storage::names::segment_file;
 use crate::storage::segment::SegmentSpec;
-use crate::storage::segment::index_rows::{cut_index, sealed_indexes};
+use crate::storage::segment::index_rows::{sealed_indexes, truncate_index};
 use crate::storage::segment::range::LOOKUP_CHUNK_BYTES;
 use crate::storage::segment::window::Window;
 use crate::storage::{Error, LogConfig, LogContext, TimeRow};
@@ -56,7 +56,7 @@ impl<F: Fs> LogContext<F> {
             if !listing.torn.contains(&base) {
                 continue;
             }
-            let end = segment_end(&self.fs, sealed_name(&dir, base..upper, size))
+            let end = segment_end(&self.fs, sealed_spec(&dir, base..upper, size))
                 .map_err(Error::io("read", &dir))?;
             let mut cleaned = Cleaned::read(&self.fs, &dir);
             // A segment with a count is short or was compacted, which explains its gap.
@@ -97,7 +97,7 @@ fn partitions(loaded: &Loaded) -> impl Iterator<Item = (&str, u32)> {
     topics.flat_map(|topic| std::iter::repeat(&*topic.name).zip(0..topic.partitions))
 }
 
-fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SegmentSpec<'_> {
+fn sealed_spec(dir: &Path, offsets: Range<i64>, size: u64) -> SegmentSpec<'_> {
     SegmentSpec {
         dir,
         base: offsets.start,
@@ -108,14 +108,13 @@ fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SegmentSpec<'_> {
 }
 
 /// The offset after the last valid record of a sealed segment.
-fn segment_end<F: Fs>(fs: &F, name: SegmentSpec<'_>) -> io::Result<i64> {
-    let log = fs.open(&segment_file(name.dir, name.base, "log"), OpenMode::Read)?;
+fn segment_end<F: Fs>(fs: &F, spec: SegmentSpec<'_>) -> io::Result<i64> {
+    let log = fs.open(&segment_file(spec.dir, spec.base, "log"), OpenMode::Read)?;
     let scan = Scan {
         fs,
-        name,
+        spec,
+        role: Role::SealedAndSynced,
         recovery_point: i64::MAX,
-        is_last: false,
-        sealed_may_be_torn: false,
         unsynced_from: None,
         default_layout: LogConfig::default().record_version,
     };
@@ -129,10 +128,10 @@ fn upgrade_partition<F: Fs>(fs: &F, dir: &Path) -> io::Result<()> {
             continue;
         }
         if let Some(&(upper, _)) = logs.peek() {
-            sealed_indexes(fs, &sealed_name(dir, base..upper, size))?;
+            sealed_indexes(fs, &sealed_spec(dir, base..upper, size))?;
         } else {
             // The active segment may have a torn end, so recovery rebuilds its index.
-            cut_index::<F, TimeRow>(fs, &segment_file(dir, base, "timeindex"), 0)?;
+            truncate_index::<F, TimeRow>(fs, &segment_file(dir, base, "timeindex"), 0)?;
         }
     }
     Ok(())

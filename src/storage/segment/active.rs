@@ -30,6 +30,22 @@ use super::time_index::{TimeIndex, TimeRow};
 use crate::storage::LogConfig;
 use crate::storage::names::segment_file;
 
+/// A number of entries for each of a segment's two indexes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(in crate::storage) struct EntryCounts {
+    pub(in crate::storage) offset_index: usize,
+    pub(in crate::storage) time_index: usize,
+}
+
+impl EntryCounts {
+    pub(in crate::storage) fn of<F: Fs>(offsets: &OffsetIndex<F>, times: &TimeIndex<F>) -> Self {
+        Self {
+            offset_index: offsets.len(),
+            time_index: times.len(),
+        }
+    }
+}
+
 /// How much the three files of a segment hold. A saved copy is a state to which
 /// [`Active::cut_back`] can return.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -40,10 +56,7 @@ pub(in crate::storage) struct Extent {
     pub(in crate::storage) first_timestamp: Option<i64>,
     /// The largest timestamp of all batches, with the last offset of the batch that has it.
     pub(in crate::storage) max_timestamp: Option<TimeRow>,
-    /// The number of entries in the offset index.
-    pub(in crate::storage) offset_rows: usize,
-    /// The number of entries in the time index.
-    pub(in crate::storage) time_rows: usize,
+    pub(in crate::storage) entry_counts: EntryCounts,
 }
 
 /// An unfinished batch at the end of the write buffer. Records that are appended one by one are
@@ -160,10 +173,11 @@ impl<F: Fs> Active<F> {
         last_append_ms: i64,
     ) -> io::Result<Self> {
         let capacity = config.segment_index_bytes;
+        let counts = extent.entry_counts;
         let path = |suffix| segment_file(dir, base, suffix);
         let mut active = Self {
-            index: SparseIndex::open_active(files, &path("index"), extent.offset_rows, capacity)?,
-            time: SparseIndex::open_active(files, &path("timeindex"), extent.time_rows, capacity)?,
+            index: SparseIndex::open_active(files, &path("index"), counts.offset_index, capacity)?,
+            time: SparseIndex::open_active(files, &path("timeindex"), counts.time_index, capacity)?,
             layout,
             written: extent,
             writeback_from: extent.bytes,
@@ -277,8 +291,8 @@ impl<F: Fs> Active<F> {
         let (unwritten, written) = (&mut self.unwritten, &mut self.written);
         self.index.write(&unwritten.offset_entries)?;
         self.time.write(&unwritten.time_entries)?;
-        written.offset_rows += self.index.commit(&mut unwritten.offset_entries);
-        written.time_rows += self.time.commit(&mut unwritten.time_entries);
+        written.entry_counts.offset_index += self.index.commit(&mut unwritten.offset_entries);
+        written.entry_counts.time_index += self.time.commit(&mut unwritten.time_entries);
         written.first_timestamp = self.first_timestamp;
         written.max_timestamp = unwritten.max_timestamp;
         Ok(())
@@ -344,7 +358,7 @@ impl<F: Fs> Active<F> {
         // `revert` truncates the `.log` file only if that is open, so `_log` holds it open.
         let truncated = self.log.get().and_then(|_log| self.revert());
         self.writeback_from = self.writeback_from.min(extent.bytes);
-        let activated = self.activate_indexes((extent.offset_rows, extent.time_rows), config);
+        let activated = self.activate_indexes(extent.entry_counts, config);
         truncated.and(activated)
     }
 
@@ -356,28 +370,23 @@ impl<F: Fs> Active<F> {
         self.continue_from_written();
     }
 
-    /// Maps the indexes again after a rebuild. `counts` has the numbers of valid entries in the
-    /// offset index and in the time index, which may be incomplete if the rebuild failed.
+    /// Maps the indexes again after a rebuild. `counts` says how many of their entries are valid.
+    /// The indexes may be incomplete if the rebuild failed.
     pub(in crate::storage) fn map_indexes(
         &mut self,
-        counts: (usize, usize),
+        counts: EntryCounts,
         config: &LogConfig,
     ) -> io::Result<()> {
         let mapped = self.activate_indexes(counts, config);
-        self.written.offset_rows = self.index.len();
-        self.written.time_rows = self.time.len();
+        self.written.entry_counts = EntryCounts::of(&self.index, &self.time);
         mapped
     }
 
     /// Preallocates and maps both index files for appends, keeping the given numbers of entries.
-    fn activate_indexes(
-        &mut self,
-        (offset_entries, time_entries): (usize, usize),
-        config: &LogConfig,
-    ) -> io::Result<()> {
+    fn activate_indexes(&mut self, counts: EntryCounts, config: &LogConfig) -> io::Result<()> {
         let capacity = config.segment_index_bytes;
-        let offsets = self.index.activate(offset_entries, capacity);
-        let times = self.time.activate(time_entries, capacity);
+        let offsets = self.index.activate(counts.offset_index, capacity);
+        let times = self.time.activate(counts.time_index, capacity);
         self.keep_indexes_paired();
         offsets.and(times)
     }

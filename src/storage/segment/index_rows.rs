@@ -22,40 +22,40 @@ use crate::storage::names::segment_file;
 pub(in crate::storage) const SCAN_CHUNK_BYTES: usize = 256 * 1024;
 
 /// Writes the index files of a sealed segment anew, from its log. Where the log is damaged, rows of the old index lead on.
-pub(in crate::storage) fn sealed_indexes<F: Fs>(fs: &F, name: &SegmentSpec<'_>) -> io::Result<()> {
-    let path = |suffix| segment_file(name.dir, name.base, suffix);
-    let old_rows = read_rows::<F>(fs, &path("index"))?;
+pub(in crate::storage) fn sealed_indexes<F: Fs>(fs: &F, spec: &SegmentSpec<'_>) -> io::Result<()> {
+    let path = |suffix| segment_file(spec.dir, spec.base, suffix);
+    let old_rows = read_offset_index::<F>(fs, &path("index"))?;
     let log = fs.open(&path("log"), OpenMode::Read)?;
-    let mut window = Window::new(&log, name.size, SCAN_CHUNK_BYTES, Vec::new());
+    let mut window = Window::new(&log, spec.size, SCAN_CHUNK_BYTES, Vec::new());
     let mut builder = IndexBuilder::default();
-    if let Some(bounds) = detect_bounds(&mut window, name.base, name.upper, &old_rows)? {
-        let mut walk = Walk::new(bounds, 0, name.base);
-        let mut old = OldRows::new(&old_rows);
+    if let Some(bounds) = detect_bounds(&mut window, spec.base, spec.upper, &old_rows)? {
+        let mut walk = Walk::new(bounds, 0, spec.base);
+        let mut old = OldIndex::new(&old_rows);
         loop {
             match walk.step(&mut window, &old_rows)? {
                 Step::Entry { position, head } => {
-                    let is_kept = old.has(name.base, position, &head);
-                    builder.add_stored(name.base, position, &head, name.interval, is_kept);
+                    let is_kept = old.must_keep_entry(spec.base, position, &head);
+                    builder.add_stored(spec.base, position, &head, spec.interval, is_kept);
                 }
-                Step::Damage(_) => old.damage_was_met(),
+                Step::Damage(_) => old.note_damage(),
                 Step::End => break,
             }
         }
     }
     builder.add_time_entry();
-    cut_index::<F, TimeRow>(fs, &path("timeindex"), 0)?;
+    truncate_index::<F, TimeRow>(fs, &path("timeindex"), 0)?;
     write_rows(fs, &path("index"), &builder.offset_entries)?;
     write_rows(fs, &path("timeindex"), &builder.time_entries)
 }
 
 /// The rows of an index that is being rebuilt. Once damage was met, those that meet an entry are kept: without them the next
 /// walk would not find its way past the damage.
-pub(in crate::storage) struct OldRows<'r> {
+pub(in crate::storage) struct OldIndex<'r> {
     rows: &'r dyn OffsetRows,
     by_place: Option<HashSet<(u32, u32)>>,
 }
 
-impl<'r> OldRows<'r> {
+impl<'r> OldIndex<'r> {
     pub(in crate::storage) fn new(rows: &'r dyn OffsetRows) -> Self {
         Self {
             rows,
@@ -63,7 +63,7 @@ impl<'r> OldRows<'r> {
         }
     }
 
-    pub(in crate::storage) fn damage_was_met(&mut self) {
+    pub(in crate::storage) fn note_damage(&mut self) {
         let rows = self.rows;
         self.by_place.get_or_insert_with(|| {
             let rows = (0..rows.row_count()).filter_map(|number| rows.row(number));
@@ -71,8 +71,13 @@ impl<'r> OldRows<'r> {
         });
     }
 
-    /// Whether a row of the old index that is to be kept stands for the entry.
-    pub(in crate::storage) fn has(&self, base: i64, position: u64, head: &EntryHead) -> bool {
+    /// Whether damage precedes this batch, and the old index has an entry for it.
+    pub(in crate::storage) fn must_keep_entry(
+        &self,
+        base: i64,
+        position: u64,
+        head: &EntryHead,
+    ) -> bool {
         let kept = self
             .by_place
             .as_ref()
@@ -82,8 +87,11 @@ impl<'r> OldRows<'r> {
 }
 
 /// The rows of an index file, whatever they are; none where the file is missing.
-pub(in crate::storage) fn read_rows<F: Fs>(fs: &F, path: &Path) -> io::Result<Vec<OffsetRow>> {
-    match SparseIndex::<F, OffsetRow>::open_unsure(fs, path) {
+pub(in crate::storage) fn read_offset_index<F: Fs>(
+    fs: &F,
+    path: &Path,
+) -> io::Result<Vec<OffsetRow>> {
+    match SparseIndex::<F, OffsetRow>::open_unchecked(fs, path) {
         Ok(index) => Ok(index.iter().collect()),
         Err(error) if is_no_file(&error) => Ok(Vec::new()),
         Err(error) => Err(error),
@@ -92,7 +100,7 @@ pub(in crate::storage) fn read_rows<F: Fs>(fs: &F, path: &Path) -> io::Result<Ve
 
 /// Cuts an index file to its first `rows` rows, durably. A time index is cut so before its offset index changes: a lookup of a time
 /// relies on both having been written together, and would not see that they were not.
-pub(in crate::storage) fn cut_index<F: Fs, R: Row>(
+pub(in crate::storage) fn truncate_index<F: Fs, R: Row>(
     fs: &F,
     path: &Path,
     rows: usize,

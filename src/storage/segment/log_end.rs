@@ -11,13 +11,13 @@ use crate::storage::names::{CLEANED, segment_file};
 
 /// What a partition's other files say about the end of its last segment.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LogEnd {
+pub(crate) struct LogEndEvidence {
     pub(super) recovery_point: i64,
     /// Whether the log was ever compacted or repaired.
     pub(super) may_have_gaps: bool,
 }
 
-impl LogEnd {
+impl LogEndEvidence {
     /// `None` if `repair` may have left a gap in this segment.
     pub(crate) fn read(fs: &impl Fs, dir: &Path, base: i64, recovery_point: i64) -> Option<Self> {
         let exists = |path: &Path| fs.exists(path).unwrap_or(true);
@@ -29,7 +29,9 @@ impl LogEnd {
         })
     }
 
-    /// Whether a final batch that begins above `expected` should begin there.
+    /// Whether the base offset of a final batch that begins above `expected` is damaged. That is
+    /// assumed if the batch would end at the recovery point had it begun at `expected`, or if one
+    /// flipped bit explains a gap that the log cannot have.
     pub(super) fn contradicts(self, head: &EntryHead, expected: i64) -> bool {
         let end_without_gap = head.last_offset + 1 - (head.first_offset - expected);
         // After a crash, the recovery point lags behind the log.

@@ -22,7 +22,7 @@
 //! | scanning, also past damage | `walk/`, `window.rs` |
 //! | which files are open | `sealed.rs`, `open_files.rs` |
 //! | what compaction and repair write | `output.rs` |
-//! | what only recovery needs | `log_end.rs`, `salvage.rs` |
+//! | judging a damaged end, for recovery and the offline tools | `log_end.rs`, `salvage.rs` |
 
 #![forbid(unsafe_code)]
 

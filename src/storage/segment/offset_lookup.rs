@@ -155,19 +155,22 @@ impl<F: Fs> Segment<'_, F> {
             trace: Trace::default(),
         };
         for number in (0..count).rev() {
-            let Some(entry) = self.index.get(number) else {
+            let Some(index_entry) = self.index.get(number) else {
                 continue;
             };
-            if u64::from(entry.position) < self.size()
-                && entry.relative <= relative
-                && let Some(head) = self.bounds.indexed_head(&mut self.window, entry, base)?
+            let is_plausible =
+                u64::from(index_entry.position) < self.size() && index_entry.relative <= relative;
+            if is_plausible
+                && let Some(head) = self
+                    .bounds
+                    .indexed_head(&mut self.window, index_entry, base)?
             {
-                (start.position, start.offset) = (entry.position.into(), head.first_offset);
+                (start.position, start.offset) = (index_entry.position.into(), head.first_offset);
                 start.trace.index_step = Some(IndexStep {
                     entry: number as u64 + 1,
                     entries: self.index.len() as u64,
-                    relative_offset: entry.relative,
-                    position: entry.position,
+                    relative_offset: index_entry.relative,
+                    position: index_entry.position,
                     probes,
                 });
                 break;
@@ -186,7 +189,9 @@ impl<F: Fs> Segment<'_, F> {
         purpose: Purpose,
     ) -> io::Result<Option<Outcome>> {
         let long_scan = u64::from(self.index_interval_bytes.max(LONG_SCAN_BYTES));
-        let (mut position, mut expected, mut skipped) = (start.position, start.offset, 0);
+        let mut position = start.position;
+        let mut expected = start.offset;
+        let mut skipped = 0;
         while position < self.size() {
             let Ok(head) = self
                 .bounds
@@ -230,14 +235,14 @@ impl<F: Fs> Segment<'_, F> {
         expected: i64,
         purpose: Purpose,
     ) -> io::Result<bool> {
-        let is_trusted = self.bounds.layout == Layout::V3
-            && head.first_offset == expected
-            && matches!(purpose, Purpose::Send { trusted_from } if expected >= trusted_from);
-        if is_trusted {
+        let is_recent =
+            matches!(purpose, Purpose::Send { trusted_from } if expected >= trusted_from);
+        let follows_gap = head.first_offset != expected;
+        if self.bounds.layout == Layout::V3 && !follows_gap && is_recent {
             return Ok(true);
         }
         let (bounds, window) = (self.bounds, &mut self.window);
-        let checked = bounds.good_entry_with_index(window, self.index, position, expected)?;
+        let checked = bounds.intact_batch(window, self.index, position, expected)?;
         Ok(checked.is_ok())
     }
 
@@ -290,7 +295,7 @@ impl<F: Fs> Segment<'_, F> {
     ) -> io::Result<Option<Found>> {
         let mut walk = Walk::new(self.bounds, bytes.start, expected);
         while walk.position() < bytes.end {
-            let Some((position, head)) = walk.next_head(&mut self.window)? else {
+            let Some((position, head)) = walk.next_header_only(&mut self.window)? else {
                 break;
             };
             let ends_outside = walk.position() > bytes.end;
@@ -322,6 +327,19 @@ impl<F: Fs> Segment<'_, F> {
         }
     }
 
+    /// The offset after the last intact batch that begins before `offset`.
+    pub(in crate::storage) fn intact_end_before(&mut self, offset: i64) -> io::Result<Option<i64>> {
+        let mut walk = self.walk_before(offset)?;
+        let mut end = None;
+        while walk.expected() < offset
+            && let Some((_, head)) = self.skip_to_intact(&mut walk)?
+            && head.first_offset < offset
+        {
+            end = Some(head.last_offset + 1);
+        }
+        Ok(end)
+    }
+
     /// The offset after the segment's last intact batch, or its base offset if it has none. Later
     /// batches may have been damaged or lost.
     pub(in crate::storage) fn intact_end_offset(&mut self) -> io::Result<i64> {
@@ -330,7 +348,7 @@ impl<F: Fs> Segment<'_, F> {
         let start = self.last_valid_entry(self.index.len(), any_offset, probes)?;
         let mut walk = Walk::new(self.bounds, start.position, start.offset);
         let mut end = self.bounds.base;
-        while let Some((_, head)) = self.next_batch(&mut walk)? {
+        while let Some((_, head)) = self.skip_to_intact(&mut walk)? {
             end = head.last_offset + 1;
         }
         Ok(end)

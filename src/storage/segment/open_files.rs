@@ -143,8 +143,8 @@ impl<F: Fs> SegmentFile<F> {
     }
 
     /// What the sync that closed the file met, if nobody was told yet.
-    pub(in crate::storage) fn tell_failure(&self) -> io::Result<()> {
-        self.file.tell_failure()
+    pub(in crate::storage) fn take_sync_error(&self) -> io::Result<()> {
+        self.file.take_sync_error()
     }
 
     /// [`File::len`].
@@ -182,7 +182,7 @@ impl<F: Fs> SegmentFile<F> {
 
     /// [`File::sync_data`]; where the file was synced by its closing, what that sync gave.
     pub(in crate::storage) fn sync_data(&self) -> io::Result<()> {
-        self.file.tell_failure()?;
+        self.file.take_sync_error()?;
         let file = match self.get_open() {
             Some(file) => file,
             None if !self.file.is_unsynced.get() => return Ok(()),
@@ -199,7 +199,7 @@ impl<F: Fs> SegmentFile<F> {
         Ok(())
     }
 
-    /// A sync for [`Fs::spawn_syncs`]. Closing a log syncs it instead, so the result counts only together with [`Self::tell_failure`].
+    /// A sync for [`Fs::spawn_syncs`]. Closing a log syncs it instead, so the result counts only together with [`Self::take_sync_error`].
     pub(in crate::storage) fn background_sync(&self, pieces: Vec<(u64, u64)>) -> FileSync<F::File> {
         let file = self
             .get_open()
@@ -210,14 +210,14 @@ impl<F: Fs> SegmentFile<F> {
 
     /// Completes a successful [`Self::background_sync`] that covered every write.
     pub(in crate::storage) fn confirm_sync(&self) -> io::Result<()> {
-        self.file.tell_failure()?;
+        self.file.take_sync_error()?;
         self.file.is_unsynced.set(false);
         Ok(())
     }
 
     /// [`File::finish_writeback`], after the file was synced with its file system.
     pub(in crate::storage) fn finish_writeback(&self, position: u64, len: u64) -> io::Result<()> {
-        self.file.tell_failure()?;
+        self.file.take_sync_error()?;
         if let Some(file) = self.get_open() {
             file.finish_writeback(position, len)?;
         }
@@ -265,8 +265,8 @@ impl<T> Resting<T> {
         is_over
     }
 
-    /// See [`SegmentFile::tell_failure`].
-    fn tell_failure(&self) -> io::Result<()> {
+    /// See [`SegmentFile::take_sync_error`].
+    fn take_sync_error(&self) -> io::Result<()> {
         self.end_closing();
         self.failure.take().map_or(Ok(()), Err)
     }

@@ -7,7 +7,9 @@ use std::io;
 use std::ops::Range;
 
 use super::Segment;
+use super::offset_index::OffsetRow;
 use super::offset_lookup::Found;
+use super::walk::Boundary;
 use crate::fs::{Fs, ReadAt};
 use crate::work;
 
@@ -22,13 +24,25 @@ pub(in crate::storage) const CHECK_BYTES_MAX: u64 = work::PHASE as u64 / 2;
 /// A fetch of fewer bytes than this starts no read-ahead.
 const READ_AHEAD_BYTES_MIN: u64 = 32 * 1024;
 
+/// Where a range of whole batches ends.
+pub(in crate::storage) enum RangeEnd {
+    /// At the end of the segment.
+    SegmentEnd,
+    /// Before a batch that does not fit, or before an invalid header.
+    Before(Boundary),
+}
+
+impl RangeEnd {
+    #[inline]
+    fn before(position: u64, offset: i64) -> Self {
+        Self::Before(Boundary { position, offset })
+    }
+}
+
 impl<F: Fs> Segment<'_, F> {
     /// Finds the end of a range of whole batches that begins with `first` and has at most
     /// `max_bytes`. The range includes `first` even if that is larger, and ends before an invalid
     /// header.
-    ///
-    /// Returns the end position, and the offset at which the next fetch continues. That offset is
-    /// `None` if the range reaches the end of the segment.
     ///
     /// `ends_with_batch` says that the segment certainly ends with a whole, valid batch. Otherwise
     /// its last headers are checked: a power cut may have undone a truncation, and brought back
@@ -38,14 +52,15 @@ impl<F: Fs> Segment<'_, F> {
         first: &Found,
         max_bytes: u64,
         ends_with_batch: bool,
-    ) -> io::Result<(u64, Option<i64>)> {
+    ) -> io::Result<RangeEnd> {
         let size = self.size();
         let end_max = first.position.saturating_add(max_bytes);
         let rest_fits = size <= end_max;
         if rest_fits && ends_with_batch {
-            return Ok((size, None));
+            return Ok(RangeEnd::SegmentEnd);
         }
-        let (mut position, mut next_offset) = (first.end(), first.head.last_offset + 1);
+        let mut position = first.end();
+        let mut next_offset = first.head.last_offset + 1;
 
         // Skip to the last indexed batch that begins within the limit, if its header confirms the
         // index entry.
@@ -55,18 +70,22 @@ impl<F: Fs> Segment<'_, F> {
         let last_within = entries_within
             .checked_sub(1)
             .and_then(|last| self.index.get(last));
-        if let Some(entry) = last_within
-            && u64::from(entry.position) >= position
-            && let Some(head) = self
-                .bounds
-                .indexed_head(&mut self.window, entry, next_offset)?
+        let is_after_first =
+            |index_entry: &OffsetRow| u64::from(index_entry.position) >= first.end();
+        if let Some(index_entry) = last_within.filter(is_after_first)
+            && let Some(head) =
+                self.bounds
+                    .indexed_head(&mut self.window, index_entry, next_offset)?
         {
             if !rest_fits {
                 // The range ends before this batch, though a few more might fit. That saves reading
                 // their headers.
-                return Ok((entry.position.into(), Some(head.first_offset)));
+                return Ok(RangeEnd::before(
+                    index_entry.position.into(),
+                    head.first_offset,
+                ));
             }
-            position = u64::from(entry.position) + u64::from(head.length);
+            position = u64::from(index_entry.position) + u64::from(head.length);
             next_offset = head.last_offset + 1;
         }
 
@@ -76,15 +95,15 @@ impl<F: Fs> Segment<'_, F> {
                 .bounds
                 .good_head(&mut self.window, position, next_offset)?
             else {
-                return Ok((position, Some(next_offset)));
+                return Ok(RangeEnd::before(position, next_offset));
             };
             if position + u64::from(head.length) > end_max {
-                return Ok((position, Some(head.first_offset)));
+                return Ok(RangeEnd::before(position, head.first_offset));
             }
             position += u64::from(head.length);
             next_offset = head.last_offset + 1;
         }
-        Ok((size, None))
+        Ok(RangeEnd::SegmentEnd)
     }
 
     /// Has the bytes after `range` loaded, for a reader that is catching up. Its next lookup reads

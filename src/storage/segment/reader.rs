@@ -79,11 +79,11 @@ impl<F: Fs> Segment<'_, F> {
 
     /// Advances a walk to its next intact batch, skipping any damage. Returns the batch's position
     /// and header, or `None` at the end of the segment.
-    pub(in crate::storage) fn next_batch(
+    pub(in crate::storage) fn skip_to_intact(
         &mut self,
         walk: &mut Walk,
     ) -> io::Result<Option<(u64, EntryHead)>> {
-        walk.next_entry(&mut self.window, self.index)
+        walk.skip_to_intact(&mut self.window, self.index)
     }
 }
 

@@ -96,7 +96,7 @@ pub(crate) fn extend_index(
 }
 
 /// Whether intact entries follow the bad one at the start of `bytes`, whose offset is at least `offset`. If the search gives up, they are assumed to.
-pub(crate) fn has_intact_entries(
+pub(crate) fn has_intact_batches(
     log: &dyn ReadAt,
     bytes: Range<u64>,
     offset: i64,
@@ -107,7 +107,7 @@ pub(crate) fn has_intact_entries(
     Ok(!found.runs.is_empty() || found.gave_up_at.is_some())
 }
 
-/// An index entry for each run in bytes that were taken out of a log. It finds the same ones as [`has_intact_entries`].
+/// An index entry for each run in bytes that were taken out of a log. It finds the same ones as [`has_intact_batches`].
 pub(crate) fn index_cut_bytes(window: &mut Window<'_>, base: i64) -> io::Result<Vec<OffsetRow>> {
     let (bytes, offsets) = (0..window.limit(), base..i64::MAX);
     let found = search_any_layout(window, &Span { bytes, offsets })?;

@@ -43,65 +43,65 @@ impl<F: Fs> SealedFiles<F> {
     /// Opens the files and checks the indexes: all of their rows, few records, and the checksum of the time index if it is known. An index that does not pass is rebuilt from the log first. Where that fails (on a full disk, say) lookups scan: an index makes answers fast, it is not needed for them.
     pub(in crate::storage) fn open(
         fs: &F,
-        name: &SegmentSpec<'_>,
+        spec: &SegmentSpec<'_>,
         checksum: Option<u32>,
     ) -> io::Result<Self> {
-        if let Some(files) = Self::open_checked(fs, name)?
+        if let Some(files) = Self::open_checked(fs, spec)?
             && checksum.is_none_or(|checksum| checksum == files.time.checksum())
         {
             return Ok(files);
         }
-        Self::rebuild(fs, name).or_else(|error| {
-            let path = segment_file(name.dir, name.base, "log");
+        Self::rebuild(fs, spec).or_else(|error| {
+            let path = segment_file(spec.dir, spec.base, "log");
             log::error!(
                 "indexes of {} cannot be rebuilt, lookups scan: {error}",
                 path.display()
             );
-            Self::without_indexes(fs, name)
+            Self::without_indexes(fs, spec)
         })
     }
 
-    fn without_indexes(fs: &F, name: &SegmentSpec<'_>) -> io::Result<Self> {
-        let path = |suffix| segment_file(name.dir, name.base, suffix);
+    fn without_indexes(fs: &F, spec: &SegmentSpec<'_>) -> io::Result<Self> {
+        let path = |suffix| segment_file(spec.dir, spec.base, suffix);
         let files = Self {
             log: Rc::new(fs.open(&path("log"), OpenMode::Read)?),
             index: SparseIndex::empty(),
             time: SparseIndex::empty(),
             layout: Layout::V2,
         };
-        files.with_layout(name)
+        files.with_layout(spec)
     }
 
     /// Rebuilds both indexes from the log, and opens the files.
-    pub(in crate::storage) fn rebuild(fs: &F, name: &SegmentSpec<'_>) -> io::Result<Self> {
-        let path = segment_file(name.dir, name.base, "log");
+    pub(in crate::storage) fn rebuild(fs: &F, spec: &SegmentSpec<'_>) -> io::Result<Self> {
+        let path = segment_file(spec.dir, spec.base, "log");
         log::warn!(
             "indexes of {} are missing or wrong: rebuilding them",
             path.display()
         );
-        index_rows::sealed_indexes(fs, name)?;
-        Self::open_files(fs, name, "")?.0.with_layout(name)
+        index_rows::sealed_indexes(fs, spec)?;
+        Self::open_files(fs, spec, "")?.0.with_layout(spec)
     }
 
     /// Opens the files of a segment that compaction has just written, and that have no other names yet.
-    pub(in crate::storage) fn open_cleaned(fs: &F, name: &SegmentSpec<'_>) -> io::Result<Self> {
-        Self::open_files(fs, name, ".cleaned")?.0.with_layout(name)
+    pub(in crate::storage) fn open_cleaned(fs: &F, spec: &SegmentSpec<'_>) -> io::Result<Self> {
+        Self::open_files(fs, spec, ".cleaned")?.0.with_layout(spec)
     }
 
     /// Sets the layout of files that need no check.
-    fn with_layout(mut self, name: &SegmentSpec<'_>) -> io::Result<Self> {
-        self.layout = self.bounds(name)?.map_or(self.layout, |found| found.layout);
+    fn with_layout(mut self, spec: &SegmentSpec<'_>) -> io::Result<Self> {
+        self.layout = self.bounds(spec)?.map_or(self.layout, |found| found.layout);
         Ok(self)
     }
 
-    fn bounds(&self, name: &SegmentSpec<'_>) -> io::Result<Option<Bounds>> {
-        let mut window = Window::new(&*self.log, name.size, CHECK_CHUNK_BYTES, Vec::new());
-        detect_bounds(&mut window, name.base, name.upper, &self.index)
+    fn bounds(&self, spec: &SegmentSpec<'_>) -> io::Result<Option<Bounds>> {
+        let mut window = Window::new(&*self.log, spec.size, CHECK_CHUNK_BYTES, Vec::new());
+        detect_bounds(&mut window, spec.base, spec.upper, &self.index)
     }
 
     /// Opens files whose names end with `end`, with a provisional layout. Also returns whether the size of an index is odd.
-    fn open_files(fs: &F, name: &SegmentSpec<'_>, end: &str) -> io::Result<(Self, bool)> {
-        let path = |suffix| segment_file(name.dir, name.base, &format!("{suffix}{end}"));
+    fn open_files(fs: &F, spec: &SegmentSpec<'_>, end: &str) -> io::Result<(Self, bool)> {
+        let path = |suffix| segment_file(spec.dir, spec.base, &format!("{suffix}{end}"));
         let log = Rc::new(fs.open(&path("log"), OpenMode::Read)?);
         let (index, is_index_odd) = SparseIndex::open_sealed(fs, &path("index"))?;
         let (time, is_time_odd) = SparseIndex::open_sealed(fs, &path("timeindex"))?;
@@ -117,19 +117,19 @@ impl<F: Fs> SealedFiles<F> {
     /// The files, or `None` where an index is missing or does not pass.
     pub(in crate::storage) fn open_checked(
         fs: &F,
-        name: &SegmentSpec<'_>,
+        spec: &SegmentSpec<'_>,
     ) -> io::Result<Option<Self>> {
-        let (mut files, is_odd) = match Self::open_files(fs, name, "") {
+        let (mut files, is_odd) = match Self::open_files(fs, spec, "") {
             Err(error) if is_no_file(&error) => return Ok(None),
             opened => opened?,
         };
-        let passes = match files.bounds(name)? {
+        let passes = match files.bounds(spec)? {
             _ if is_odd => false,
             // No entry at all: there can be no row. Or none that is good: the rows have nothing to say.
-            None => name.size > 0 || files.index.len() + files.time.len() == 0,
+            None => spec.size > 0 || files.index.len() + files.time.len() == 0,
             Some(bounds) => {
                 files.layout = bounds.layout;
-                files.passes(bounds, name.size)?
+                files.passes(bounds, spec.size)?
             }
         };
         Ok(passes.then_some(files))
@@ -141,7 +141,7 @@ impl<F: Fs> SealedFiles<F> {
             return Ok(false);
         };
         // All of them: a lookup reads around a row that is out of its place, and nobody would mend it.
-        let rises = self.index.rising_rows() == self.index.len();
+        let rises = self.index.sorted_len() == self.index.len();
         if !rises || !bounds.points_to_intact_batch(&mut window, last, bounds.base)? {
             return Ok(false);
         }
@@ -159,7 +159,7 @@ impl<F: Fs> SealedFiles<F> {
             return Ok(false);
         };
         // All of them: a row out of its place would lead a lookup astray, and nothing that it meets would show it.
-        if self.time.rising_rows() < self.time.len() || !last.may_follow(&first) && last != first {
+        if self.time.sorted_len() < self.time.len() || !last.may_follow(&first) && last != first {
             return Ok(false);
         }
         let (below, _) = self
@@ -175,7 +175,7 @@ impl<F: Fs> SealedFiles<F> {
         ] {
             let mut walk = Walk::new(*bounds, start.into(), bounds.base);
             // Damage ends the look: what lies behind it cannot speak against the row.
-            while let Some((_, head)) = walk.next_head(window)? {
+            while let Some((_, head)) = walk.next_header_only(window)? {
                 let relative = head.last_offset - bounds.base;
                 if head.max_timestamp > last.timestamp {
                     return Ok(false);
@@ -244,14 +244,14 @@ impl<F: Fs> Handles<F> {
 
     /// Whether a segment can be opened without waiting for the disk. Opening checks both indexes and both ends of the log, so a task first does
     /// the same, which leaves those pages in memory. One task runs at a time.
-    pub(in crate::storage) fn prefetch(&self, fs: &F, log: u64, name: &SegmentSpec<'_>) -> bool {
+    pub(in crate::storage) fn prefetch(&self, fs: &F, log: u64, spec: &SegmentSpec<'_>) -> bool {
         let SegmentSpec {
             dir,
             base,
             upper,
             size,
             interval,
-        } = *name;
+        } = *spec;
         if self.held.borrow().contains_key(&(log, base)) {
             return true;
         }
@@ -273,14 +273,14 @@ impl<F: Fs> Handles<F> {
         }
         let dir = dir.to_owned();
         let task = fs.spawn(move |fs| {
-            let name = SegmentSpec {
+            let spec = SegmentSpec {
                 dir: &dir,
                 base,
                 upper,
                 size,
                 interval,
             };
-            drop(SealedFiles::open_checked(fs, &name));
+            drop(SealedFiles::open_checked(fs, &spec));
         });
         *loading = Some((log, base, task));
         false

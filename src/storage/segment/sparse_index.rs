@@ -110,7 +110,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
 
     /// Opens an index file that a killed broker may have left with unused room, for looking at its rows. They are read and not mapped, and
     /// only those that are asked for: [`SparseIndex::last`] gives none. The unused room, a hole, counts as none: who looks for a way past damage asks for all.
-    pub(in crate::storage) fn open_unsure(fs: &F, path: &Path) -> io::Result<Self> {
+    pub(in crate::storage) fn open_unchecked(fs: &F, path: &Path) -> io::Result<Self> {
         let file = fs.open(path, OpenMode::Read)?;
         let rows = usize::try_from(file.data_end()?).unwrap_or(usize::MAX) / R::BYTES;
         let mut index = Self::empty();
@@ -294,7 +294,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
     }
 
     /// How many rows from the first on rise.
-    pub(in crate::storage) fn rising_rows(&self) -> usize {
+    pub(in crate::storage) fn sorted_len(&self) -> usize {
         let mut before: Option<R> = None;
         let rises = |row: &R| {
             before
@@ -308,7 +308,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
     /// Whether entries are out of order in a way that no crash explains. An unsynced tail leaves zeros, or half an entry at a sector boundary.
     pub(in crate::storage) fn is_disordered(&self) -> bool {
         const SECTOR_BYTES: usize = 512;
-        let next = self.rising_rows();
+        let next = self.sorted_len();
         let may_be_torn = next * R::BYTES % SECTOR_BYTES + R::BYTES > SECTOR_BYTES;
         let is_used = |number| self.get(number).is_some_and(|row| row != R::default());
         is_used(next) && !may_be_torn || is_used(next + 1)

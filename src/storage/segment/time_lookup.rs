@@ -10,8 +10,9 @@
 //! maximum was still 100, or there would be an entry in between. So the scan starts at offset 80,
 //! the last offset index entry below 95.
 //!
-//! The time index may be damaged, so the entries that a lookup relies on are checked against the
-//! log. If one is wrong, the whole segment is scanned.
+//! The time index may be damaged. So the two entries around the wanted time are checked against the
+//! log, and the batch at which the scan starts must agree with them. If not, the whole segment is
+//! scanned. The last entry of a sealed segment was checked when it was opened (`sealed.rs`).
 
 #![forbid(unsafe_code)]
 
@@ -24,13 +25,30 @@ use super::walk::{Step, Stretch, Walk};
 use crate::fs::Fs;
 use crate::record::StoredRecord;
 
+/// An offset above that of every index entry.
+const BEYOND_ALL_OFFSETS: i64 = i64::MAX;
+
 #[derive(Default)]
 pub(in crate::storage) struct TimeLookup {
-    /// The offset and timestamp of the record. If the record may have been lost to damage, they are
-    /// the first lost offset and the wanted time, so that a read from there reports the damage.
-    pub(in crate::storage) found: Option<(i64, i64)>,
+    pub(in crate::storage) found: Option<TimedOffset>,
     /// The time index does not match the log, and should be rebuilt.
     pub(in crate::storage) is_index_wrong: bool,
+}
+
+/// The offset and timestamp of the record that was found. If it may have been lost to damage, they
+/// are the first lost offset and the wanted time, so that a read from there reports the damage.
+#[derive(Clone, Copy)]
+pub(in crate::storage) struct TimedOffset {
+    pub(in crate::storage) offset: i64,
+    pub(in crate::storage) timestamp: i64,
+}
+
+/// The result of [`Segment::largest_timestamp_in`].
+pub(in crate::storage) struct ScannedSlice {
+    /// `None` if the slice has no intact batch.
+    pub(in crate::storage) largest_timestamp: Option<i64>,
+    /// The position of the first intact batch after the slice, if there is one.
+    pub(in crate::storage) next_position: Option<u64>,
 }
 
 impl<F: Fs> Segment<'_, F> {
@@ -42,110 +60,139 @@ impl<F: Fs> Segment<'_, F> {
         log_start: i64,
         is_active: bool,
     ) -> io::Result<TimeLookup> {
-        let (earlier_entries, _) = self
+        // In the example above, `before` is (100, 40), and `at_or_after` is (200, 95).
+        let (earlier_count, _) = self
             .time_index
-            .partition_point(|it| it.timestamp < timestamp);
-        // The first index entry at or after the wanted time.
-        let entry = self.time_index.get(earlier_entries);
+            .partition_point(|index_entry| index_entry.timestamp < timestamp);
+        let at_or_after = self.time_index.get(earlier_count);
         // The time index of a sealed segment ends with its largest timestamp, unless the index is
         // missing. So if all entries are too early, all records are.
-        if entry.is_none() && !is_active && self.time_index.len() > 0 {
+        let has_complete_index = !is_active && self.time_index.len() > 0;
+        if has_complete_index && at_or_after.is_none() {
             return Ok(TimeLookup::default());
         }
-        let previous = earlier_entries
+        let before = earlier_count
             .checked_sub(1)
-            .and_then(|it| self.time_index.get(it));
-        let (walk, is_index_wrong) = self.walk_to_time(previous, entry, log_start)?;
+            .and_then(|number| self.time_index.get(number));
+
+        // No scan needs to start before the last indexed batch that ends at or below `log_start`,
+        // which is the one that `walk_before` finds for this offset.
+        let min_target = log_start + 1;
+        let indexed_walk = self.walk_by_time_index(before, at_or_after, min_target)?;
+        let is_index_wrong = indexed_walk.is_none();
+        let walk = match indexed_walk {
+            Some(walk) => walk,
+            None => self.walk_before(min_target)?,
+        };
         Ok(TimeLookup {
-            found: self.scan_for_time(walk, timestamp, log_start, entry)?,
+            found: self.scan_for_time(walk, timestamp, log_start, at_or_after)?,
             is_index_wrong,
         })
     }
 
-    /// Chooses where the scan starts. Returns a walk from there, and whether the time index is
-    /// wrong.
-    ///
-    /// `previous` is the last index entry before the wanted time, and `entry` is the next. Garbage
-    /// in the index may have misled the binary search, so both are checked against the log. If
-    /// either is wrong, the walk covers the whole segment from the log start offset on.
-    fn walk_to_time(
+    /// Starts a walk shortly before the batch that `at_or_after` points to, or before `min_target`
+    /// if that offset is higher. Returns `None` if the time index has wrong or missing entries.
+    fn walk_by_time_index(
         &mut self,
-        previous: Option<TimeRow>,
-        entry: Option<TimeRow>,
-        log_start: i64,
-    ) -> io::Result<(Walk, bool)> {
-        let mut is_wrong = false;
-        for entry in [previous, entry].into_iter().flatten() {
-            // An entry beyond the end stands for a record that readers do not see yet.
-            if self.absolute(entry.relative) < self.bounds.upper {
-                is_wrong |= !self.matches_log(entry)?;
+        before: Option<TimeRow>,
+        at_or_after: Option<TimeRow>,
+        min_target: i64,
+    ) -> io::Result<Option<Walk>> {
+        // Garbage in the index may have misled the binary search, so check both entries.
+        let mut has_wrong_entry = false;
+        for index_entry in [before, at_or_after].into_iter().flatten() {
+            let is_visible_to_readers = self.absolute(index_entry.relative) < self.bounds.upper;
+            if is_visible_to_readers {
+                has_wrong_entry |= !self.matches_log(index_entry)?;
             }
         }
-        let start_below = match entry {
-            _ if is_wrong => 0,
-            Some(entry) => self.absolute(entry.relative),
-            // Only the batches from the last offset index entry on can be late enough.
-            None => i64::MAX,
-        };
-        let walk = self.walk_before(start_below.max(log_start + 1))?;
-        // The walk starts at an indexed batch. If that batch precedes `entry` but has a larger
-        // timestamp than `previous`, it should have a time index entry between the two. So entries
-        // are missing, and the wanted record may be anywhere.
-        if walk.position() > 0
-            && let Some(head) = self.header(walk.position())?
-            && head.last_offset < start_below
-            && previous.is_none_or(|previous| head.max_timestamp > previous.timestamp)
-        {
-            is_wrong = true;
-            return Ok((self.walk_before(log_start + 1)?, is_wrong));
+        if has_wrong_entry {
+            return Ok(None);
         }
-        Ok((walk, is_wrong))
+        let target = match at_or_after {
+            Some(index_entry) => self.absolute(index_entry.relative),
+            // Only the batches from the last offset index entry on can be late enough.
+            None => BEYOND_ALL_OFFSETS,
+        };
+        let walk = self.walk_before(target.max(min_target))?;
+        let skips_batches = walk.position() > 0;
+        if skips_batches && self.lacks_time_entry(walk.position(), before, target)? {
+            return Ok(None);
+        }
+        Ok(Some(walk))
+    }
+
+    /// Whether the indexed batch at `position` shows that a time index entry is missing between
+    /// `before` and the next entry, which points to the offset `target`. In the example, that is so
+    /// if the batch at offset 80 has a timestamp above 100.
+    fn lacks_time_entry(
+        &mut self,
+        position: u64,
+        before: Option<TimeRow>,
+        target: i64,
+    ) -> io::Result<bool> {
+        let Some(head) = self.header(position)? else {
+            return Ok(false);
+        };
+        // This is false if the log start offset has moved the walk to the next entry or beyond.
+        let precedes_next_entry = head.last_offset < target;
+        let raises_maximum = before.is_none_or(|before| head.max_timestamp > before.timestamp);
+        Ok(precedes_next_entry && raises_maximum)
     }
 
     /// Whether the log has a batch with the last offset and largest timestamp of a time index
     /// entry.
-    fn matches_log(&mut self, entry: TimeRow) -> io::Result<bool> {
-        let offset = self.absolute(entry.relative);
+    fn matches_log(&mut self, index_entry: TimeRow) -> io::Result<bool> {
+        let offset = self.absolute(index_entry.relative);
         let mut walk = self.walk_before(offset)?;
-        while let Some((_, head)) = walk.next_head(&mut self.window)? {
+        while let Some((_, head)) = walk.next_header_only(&mut self.window)? {
             if head.last_offset >= offset {
-                return Ok(head.last_offset == offset && head.max_timestamp == entry.timestamp);
+                return Ok(
+                    head.last_offset == offset && head.max_timestamp == index_entry.timestamp
+                );
             }
         }
         Ok(false)
     }
 
-    /// Continues `walk` to the first wanted record, and returns the value of [`TimeLookup::found`].
-    /// `entry` is the first time index entry at or after `timestamp`.
+    /// Continues `walk` to the first wanted record. `at_or_after` is the first time index entry at
+    /// or after `timestamp`.
     fn scan_for_time(
         &mut self,
         mut walk: Walk,
         timestamp: i64,
         log_start: i64,
-        entry: Option<TimeRow>,
-    ) -> io::Result<Option<(i64, i64)>> {
+        at_or_after: Option<TimeRow>,
+    ) -> io::Result<Option<TimedOffset>> {
         let is_wanted = |stored: &StoredRecord<'_>| {
             stored.record.timestamp >= timestamp && stored.offset >= log_start
         };
         loop {
             match self.step(&mut walk)? {
-                Step::Entry { head, .. }
-                    if head.max_timestamp < timestamp || head.last_offset < log_start => {}
                 Step::Entry { position, head } => {
+                    if head.max_timestamp < timestamp || head.last_offset < log_start {
+                        continue;
+                    }
                     let batch = self.window.entry(position, &head)?;
                     // The header's timestamp is late enough, but compaction may have removed the
                     // records that had it. The scan then goes on.
                     if let Ok((_, content)) = self.bounds.layout.content(batch)
                         && let Ok(Some(record)) = self.decoder.first_record(content, is_wanted)
                     {
-                        return Ok(Some((record.offset, record.timestamp)));
+                        return Ok(Some(TimedOffset {
+                            offset: record.offset,
+                            timestamp: record.timestamp,
+                        }));
                     }
                 }
                 Step::Damage(damage) => {
                     let first_lost = damage.offset.max(log_start);
                     let has_lost_offsets = first_lost < damage.next_offset;
-                    if has_lost_offsets && self.may_hide_time(&damage, entry, timestamp)? {
-                        return Ok(Some((first_lost, timestamp)));
+                    if has_lost_offsets && self.may_hide_time(&damage, at_or_after, timestamp)? {
+                        return Ok(Some(TimedOffset {
+                            offset: first_lost,
+                            timestamp,
+                        }));
                     }
                 }
                 Step::End => return Ok(None),
@@ -155,11 +202,11 @@ impl<F: Fs> Segment<'_, F> {
 
     /// Whether a damaged range may have held the first record at or after `timestamp`. That is
     /// assumed if the damaged header or the header after the range has such a timestamp, or if the
-    /// time index entry `entry` points into the range.
+    /// time index entry `at_or_after` points into the range.
     fn may_hide_time(
         &mut self,
         damage: &Stretch,
-        entry: Option<TimeRow>,
+        at_or_after: Option<TimeRow>,
         timestamp: i64,
     ) -> io::Result<bool> {
         for position in [damage.position, damage.next_position] {
@@ -169,37 +216,30 @@ impl<F: Fs> Segment<'_, F> {
             }
         }
         let lost = damage.offset..damage.next_offset;
-        Ok(entry.is_some_and(|entry| lost.contains(&self.absolute(entry.relative))))
+        Ok(at_or_after
+            .is_some_and(|index_entry| lost.contains(&self.absolute(index_entry.relative))))
     }
 
-    /// The offset after the last intact batch that begins before `offset`.
-    pub(in crate::storage) fn intact_end_before(&mut self, offset: i64) -> io::Result<Option<i64>> {
-        let mut walk = self.walk_before(offset)?;
-        let mut end = None;
-        while walk.expected() < offset
-            && let Some((_, head)) = self.next_batch(&mut walk)?
-            && head.first_offset < offset
-        {
-            end = Some(head.last_offset + 1);
-        }
-        Ok(end)
-    }
-
-    /// Scans the intact batches that begin within `positions`. Returns their largest timestamp, and
-    /// the position of the next intact batch, if there is one. A caller can so scan a segment in
-    /// slices.
+    /// Finds the largest timestamp of the intact batches that begin within `positions`, without the
+    /// time index. Retention scans a segment in such slices before it deletes it by age.
     pub(in crate::storage) fn largest_timestamp_in(
         &mut self,
         positions: Range<u64>,
-    ) -> io::Result<(Option<i64>, Option<u64>)> {
+    ) -> io::Result<ScannedSlice> {
         let mut walk = Walk::new(self.bounds, positions.start, self.bounds.base);
         let mut largest = None;
-        while let Some((position, head)) = self.next_batch(&mut walk)? {
+        while let Some((position, head)) = self.skip_to_intact(&mut walk)? {
             if position >= positions.end {
-                return Ok((largest, Some(position)));
+                return Ok(ScannedSlice {
+                    largest_timestamp: largest,
+                    next_position: Some(position),
+                });
             }
             largest = largest.max(Some(head.max_timestamp));
         }
-        Ok((largest, None))
+        Ok(ScannedSlice {
+            largest_timestamp: largest,
+            next_position: None,
+        })
     }
 }

@@ -155,7 +155,7 @@ impl Transactions {
     }
 
     /// Adds offsets to those in doubt.
-    pub(in crate::storage) fn hold_back(&mut self, offsets: Range<i64>) {
+    pub(in crate::storage) fn add_in_doubt(&mut self, offsets: Range<i64>) {
         let all = self.in_doubt.get_or_insert(offsets.clone());
         *all = all.start.min(offsets.start)..all.end.max(offsets.end);
     }

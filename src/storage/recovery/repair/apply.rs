@@ -23,11 +23,12 @@ use super::{INTERVAL_BYTES, PartitionPlan, SegmentPlan};
 use crate::storage::Error;
 use crate::storage::context::LogContext;
 use crate::storage::data_dir::cleaned::Cleaned;
-use crate::storage::data_dir::torn::{copy, create_beside};
+use crate::storage::data_dir::torn::{copy, create_quarantine_file};
 use crate::storage::data_dir::{remove_if_there, replace};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
+use crate::storage::recovery::txn_audit::Loss;
 use crate::storage::segment::index_builder::IndexBuilder;
-use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows, sealed_indexes};
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_offset_index, sealed_indexes};
 use crate::storage::segment::output::{Output, make_durable};
 use crate::storage::segment::walk::{Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -70,7 +71,7 @@ pub fn apply<F: Fs>(
             quarantined.extend(replace_segment(fs, dir, segment)?);
         } else if segment.indexes_are_wrong {
             let path = segment_file(dir, segment.base, "log");
-            sealed_indexes(fs, &segment.name(dir)).map_err(Error::io("rebuild indexes", &path))?;
+            sealed_indexes(fs, &segment.spec(dir)).map_err(Error::io("rebuild indexes", &path))?;
         }
     }
     if plan.segments.iter().any(SegmentPlan::affects_transactions) {
@@ -178,7 +179,7 @@ fn copy_damage<F: Fs>(
 ) -> io::Result<()> {
     let log = fs.open(&segment_file(dir, segment.base, "log"), OpenMode::Read)?;
     for range in &segment.damaged {
-        let (path, file) = create_beside(fs, dir, segment.base, "damaged")?;
+        let (path, file) = create_quarantine_file(fs, dir, segment.base, "damaged")?;
         quarantined.push(path);
         let bytes = range.position..range.next_position;
         let copied_bytes = copy(&log, &file, bytes.clone())?;
@@ -201,48 +202,31 @@ fn write_intact<F: Fs>(
     quarantined: &mut Vec<PathBuf>,
 ) -> io::Result<IndexBuilder> {
     let base = segment.base;
-    let index = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+    let index = read_offset_index::<F>(fs, &segment_file(dir, base, "index"))?;
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
     let mut output = Output::create(fs, &segment_file(dir, base, "log.cleaned"), base)?;
     let mut window = Window::new(&log, segment.size, SCAN_CHUNK_BYTES, Vec::new());
-    // Writes the restored markers below an offset that are not written yet.
     let mut losses = segment.losses.iter().peekable();
-    let mut restore_markers_below = |end: i64, output: &mut Output<F>| {
-        while let Some(loss) = losses.next_if(|loss| loss.offset < end) {
-            if let Some(marker) = loss.marker()
-                && let Ok(head) = entry_head(&marker)
-            {
-                append(output, &head, &marker)?;
-            }
-        }
-        io::Result::Ok(())
-    };
-    // A walk returns a batch with a valid checksum even if its records cannot be decoded. The plan
-    // lists such a batch as damaged, so it is left out.
-    let is_damaged = |position| {
-        segment
-            .damaged
-            .binary_search_by_key(&position, |bad| bad.position)
-            .is_ok()
-    };
     let mut in_doubt_file = None;
     if !segment.in_doubt.is_empty() {
-        let (path, file) = create_beside(fs, dir, base, "damaged")?;
+        let (path, file) = create_quarantine_file(fs, dir, base, "damaged")?;
         quarantined.push(path);
         in_doubt_file = Some(file);
     }
     if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &index)? {
         let mut walk = Walk::new(bounds, 0, base);
-        while let Some((position, head)) = walk.next_entry(&mut window, &index)? {
-            if is_damaged(position) {
+        while let Some((position, head)) = walk.skip_to_intact(&mut window, &index)? {
+            // A walk returns a batch with a valid checksum even if its records cannot be decoded.
+            // The plan lists such a batch as damaged, so it is left out.
+            if segment.has_damage_at(position) {
                 continue;
             }
-            restore_markers_below(head.first_offset, &mut output)?;
+            while let Some(loss) = losses.next_if(|loss| loss.offset < head.first_offset) {
+                restore_marker(&mut output, loss)?;
+            }
             let bytes = window.entry(position, &head)?;
             if let Some(file) = &in_doubt_file
-                && bounds.layout == Layout::V3
-                && let Ok(batch) = BatchHead::parse(bytes)
-                && segment.in_doubt.iter().any(|doubt| doubt.includes(&batch))
+                && segment.is_in_doubt(bounds.layout, bytes)
             {
                 file.write_all_at(bytes, file.len()?)?;
             } else {
@@ -254,7 +238,10 @@ fn write_intact<F: Fs>(
         file.sync_data()?;
         fs.sync_dir(dir)?;
     }
-    restore_markers_below(i64::MAX, &mut output)?;
+    // The remaining markers follow the last intact batch.
+    for loss in losses {
+        restore_marker(&mut output, loss)?;
+    }
     output.write()?;
     // Sync through the handle that wrote the file: the kernel reports failed writes on that one.
     output.log.sync_data()?;
@@ -262,8 +249,35 @@ fn write_intact<F: Fs>(
     Ok(output.rows)
 }
 
+impl SegmentPlan {
+    /// Whether a damaged range begins at this position.
+    fn has_damage_at(&self, position: u64) -> bool {
+        self.damaged
+            .binary_search_by_key(&position, |bad| bad.position)
+            .is_ok()
+    }
+
+    /// Whether a batch belongs to a transaction whose outcome is unknown.
+    fn is_in_doubt(&self, layout: Layout, batch: &[u8]) -> bool {
+        layout == Layout::V3
+            && BatchHead::parse(batch)
+                .is_ok_and(|head| self.in_doubt.iter().any(|doubt| doubt.includes(&head)))
+    }
+}
+
+/// Appends the marker that a transaction has lost, if its outcome could be proved.
+fn restore_marker<F: Fs>(output: &mut Output<F>, loss: &Loss) -> io::Result<()> {
+    if let Some(marker) = loss.marker()
+        && let Ok(head) = entry_head(&marker)
+    {
+        append(output, &head, &marker)?;
+    }
+    Ok(())
+}
+
 /// Appends a batch to the new segment, and indexes it if an index entry is due.
 fn append<F: Fs>(output: &mut Output<F>, head: &EntryHead, batch: &[u8]) -> io::Result<()> {
-    output.note(0, head, INTERVAL_BYTES);
+    let bytes_after_output_end = 0;
+    output.note(bytes_after_output_end, head, INTERVAL_BYTES);
     output.push(batch)
 }

@@ -85,9 +85,9 @@ pub fn plan<F: Fs>(
     plan.goes_on_at = (log_end < min_end_offset).then_some(min_end_offset);
 
     if plan.overlaps.is_empty() {
-        let found =
+        let findings =
             audit(fs, dir, min_end_offset, plan.makes_gaps()).map_err(Error::io("read", dir))?;
-        plan.add_transactions(found);
+        plan.add_transactions(findings);
     }
     plan.segments
         .retain(|segment| segment.is_faulty() || segment.affects_transactions());
@@ -121,35 +121,34 @@ impl PartitionPlan {
     }
 
     /// Assigns the findings of the transaction audit to the segments that they concern.
-    fn add_transactions(&mut self, found: Audit) {
-        let (makes_gaps, lost) = (self.makes_gaps(), self.lost_offsets());
+    fn add_transactions(&mut self, findings: Audit) {
+        let makes_gaps = self.makes_gaps();
+        let lost = self.lost_offsets();
         let segments = &mut self.segments;
-        // The place in the list of the segment that holds an offset.
-        let number_of =
-            |all: &[SegmentPlan], offset| all.partition_point(|segment| segment.upper <= offset);
         // If this repair gives up no offsets, all losses stem from an earlier repair, and are not
         // reported again.
         if makes_gaps {
-            for loss in found.losses {
-                let number = number_of(segments, loss.offset);
+            for loss in findings.losses {
+                let number = index_of_segment(segments, loss.offset);
                 if let Some(segment) = segments.get_mut(number) {
                     segment.losses.push(loss);
                 }
             }
         }
         // A transaction whose outcome is unknown concerns every segment that it spans.
-        for doubt in found.in_doubt.into_values() {
+        for doubt in findings.in_doubt.into_values() {
             if lost.iter().any(|lost| doubt.is_caused_by(lost)) {
                 let Range { start, end } = doubt.offsets();
-                let numbers = number_of(segments, start)..=number_of(segments, end - 1);
+                let numbers =
+                    index_of_segment(segments, start)..=index_of_segment(segments, end - 1);
                 for segment in segments.get_mut(numbers).unwrap_or_default() {
                     segment.in_doubt.push(doubt.clone());
                 }
             }
         }
         // The faults are those of the transaction indexes, by base offset.
-        for base in found.faults.into_keys() {
-            let number = number_of(segments, base);
+        for base in findings.faults.into_keys() {
+            let number = index_of_segment(segments, base);
             if let Some(segment) = segments.get_mut(number) {
                 segment.has_bad_txn_index = true;
             }
@@ -165,6 +164,11 @@ impl PartitionPlan {
             .chain(self.goes_on_at.map(|end| end - 1..end))
             .collect()
     }
+}
+
+/// The index in `segments` of the segment that holds `offset`.
+fn index_of_segment(segments: &[SegmentPlan], offset: i64) -> usize {
+    segments.partition_point(|segment| segment.upper <= offset)
 }
 
 /// Makes the part of a plan that needs no segment to be read: it finds manifests, and directories

@@ -14,8 +14,8 @@ use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{Fs, OpenMode};
 use crate::storage::names::segment_file;
 use crate::storage::segment::SegmentSpec;
-use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
-use crate::storage::segment::log_end::LogEnd;
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_offset_index};
+use crate::storage::segment::log_end::LogEndEvidence;
 use crate::storage::segment::offset_index::OffsetRows;
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
@@ -33,7 +33,7 @@ impl SegmentPlan {
         durable_end: i64,
     ) -> io::Result<Self> {
         let (base, upper) = (offsets.start, offsets.end);
-        let index = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+        let index = read_offset_index::<F>(fs, &segment_file(dir, base, "index"))?;
         let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
         let mut window = Window::new(&log, size, SCAN_CHUNK_BYTES, Vec::new());
         let mut plan = Self {
@@ -46,7 +46,7 @@ impl SegmentPlan {
         // In the last segment, the walk needs this to check the base offset of the final batch.
         let is_last = upper == NO_NEXT_SEGMENT;
         let log_end = if is_last {
-            LogEnd::read(fs, dir, base, durable_end)
+            LogEndEvidence::read(fs, dir, base, durable_end)
         } else {
             None
         };
@@ -71,7 +71,7 @@ impl SegmentPlan {
         let is_sealed = !is_last || plan.end < durable_end;
         if is_sealed && size > 0 && !may_lack_index {
             // The whole `.log` file has just been read, so an error can only come from an index.
-            let opened = SealedFiles::open_checked(fs, &plan.name(dir));
+            let opened = SealedFiles::open_checked(fs, &plan.spec(dir));
             plan.indexes_are_wrong = !matches!(opened, Ok(Some(_)));
         }
         Ok(plan)
@@ -84,7 +84,7 @@ impl SegmentPlan {
         window: &mut Window<'_>,
         index: &dyn OffsetRows,
         bounds: Bounds,
-        log_end: Option<LogEnd>,
+        log_end: Option<LogEndEvidence>,
     ) -> io::Result<()> {
         let mut walk = Walk::new(bounds, 0, self.base).with_log_end(log_end);
         let mut verifier = Verifier::new(bounds.layout, Depth::Records);
@@ -116,7 +116,7 @@ impl SegmentPlan {
     }
 
     /// Describes the segment for opening it or rebuilding its indexes.
-    pub(super) fn name<'n>(&self, dir: &'n Path) -> SegmentSpec<'n> {
+    pub(super) fn spec<'n>(&self, dir: &'n Path) -> SegmentSpec<'n> {
         SegmentSpec {
             dir,
             base: self.base,

@@ -14,6 +14,7 @@
 use std::io;
 use std::ops::Range;
 
+use super::Boundary;
 use crate::format::{Content, DecodeError, EntryHead, Layout, MAGIC, Reason};
 use crate::record::StoredRecord;
 use crate::storage::segment::offset_index::{OffsetRow, OffsetRows};
@@ -22,7 +23,7 @@ use crate::storage::segment::window::Window;
 
 /// From this size on, a batch's length is checked against the offset index before the batch is
 /// read. A damaged length could otherwise make a walk read the whole rest of the segment.
-pub(super) const LONG_ENTRY_BYTES: u32 = 64 * 1024;
+pub(super) const LONG_BATCH_BYTES: u32 = 64 * 1024;
 
 /// The size of the magic number and the offset, with which a record in format 1 begins.
 const V1_PREFIX_BYTES: usize = 10;
@@ -54,7 +55,7 @@ impl Bounds {
 
     /// Returns the header and content of the batch at `position` if it is intact, which means:
     ///
-    /// 1. Its header is valid, and its offsets are at least `at_least`.
+    /// 1. Its header is valid, and its offsets are at least `min_offset`.
     /// 2. What follows it contradicts neither its length nor its base offset.
     /// 3. Its checksum matches. Its records are not decompressed.
     ///
@@ -64,21 +65,21 @@ impl Bounds {
         &self,
         window: &'w mut Window<'_>,
         position: u64,
-        at_least: i64,
+        min_offset: i64,
     ) -> io::Result<Result<(EntryHead, Content<'w>), DecodeError>> {
-        self.good_entry_with_index(window, &Vec::new(), position, at_least)
+        self.intact_batch(window, &Vec::new(), position, min_offset)
     }
 
     /// Like [`Bounds::good_entry`], but rule 2 also uses the segment's offset index as evidence.
-    pub(in crate::storage) fn good_entry_with_index<'w>(
+    pub(in crate::storage) fn intact_batch<'w>(
         &self,
         window: &'w mut Window<'_>,
         index: &dyn OffsetRows,
         position: u64,
-        at_least: i64,
+        min_offset: i64,
     ) -> io::Result<Result<(EntryHead, Content<'w>), DecodeError>> {
         // Rule 1.
-        let head = match self.good_head(window, position, at_least)? {
+        let head = match self.good_head(window, position, min_offset)? {
             Ok(head) => head,
             Err(error) => return Ok(Err(error)),
         };
@@ -86,9 +87,9 @@ impl Bounds {
 
         // Rule 2, for the length. It is wrong if the index knows an intact batch inside this one.
         let wrong_length = || DecodeError::Corrupt(Reason::Length(head.length.into()));
-        if head.length >= LONG_ENTRY_BYTES {
+        if head.length >= LONG_BATCH_BYTES {
             let inside = index_entries_inside(index, position..end);
-            if self.first_intact(window, inside, at_least)?.is_some() {
+            if self.first_intact(window, inside, min_offset)?.is_some() {
                 return Ok(Err(wrong_length()));
             }
         }
@@ -96,14 +97,10 @@ impl Bounds {
             return Ok(Err(wrong_length()));
         }
 
-        // Rule 2, for the base offset. Suppose that offset 10 is expected, this batch claims 74-83,
-        // and the next begins at 20. Then this batch has a damaged base offset, unless the index
-        // confirms it.
-        let follows_gap = head.first_offset > at_least;
-        if self.layout == Layout::V3
-            && follows_gap
-            && let Ok(next) = window.head(self.layout, end)?
-            && (at_least..=head.last_offset).contains(&next.first_offset)
+        // Rule 2, for the base offset. Only a batch after a gap in the offsets is suspect.
+        let is_suspect = self.layout == Layout::V3 && head.first_offset > min_offset;
+        if is_suspect
+            && self.overlaps_successor(window, end, &head, min_offset)?
             && !self.is_indexed(index, position, &head)
         {
             return Ok(Err(DecodeError::Corrupt(Reason::Offset(head.first_offset))));
@@ -115,7 +112,7 @@ impl Bounds {
     }
 
     /// Returns the header at `position` if it is valid: it can be parsed, the batch ends within the
-    /// window's limit, and its offsets are at least `at_least` and fit the segment.
+    /// window's limit, and its offsets are at least `min_offset` and fit the segment.
     ///
     /// # Errors
     /// An I/O error.
@@ -123,13 +120,13 @@ impl Bounds {
         &self,
         window: &mut Window<'_>,
         position: u64,
-        at_least: i64,
+        min_offset: i64,
     ) -> io::Result<Result<EntryHead, DecodeError>> {
         let limit = window.limit();
         Ok(window.head(self.layout, position)?.and_then(|head| {
             if position + u64::from(head.length) > limit {
                 Err(DecodeError::Incomplete(u64::from(head.length)))
-            } else if self.may_hold(&head, at_least) {
+            } else if self.may_hold(&head, min_offset) {
                 Ok(head)
             } else {
                 Err(DecodeError::Corrupt(Reason::Offset(head.first_offset)))
@@ -137,13 +134,27 @@ impl Bounds {
         }))
     }
 
-    /// Whether a batch's offsets are at least `at_least`, below `upper`, and near enough to the
+    /// Whether a batch's offsets are at least `min_offset`, below `upper`, and near enough to the
     /// base offset for the 31 bits of an index entry.
     #[inline]
-    pub(super) fn may_hold(&self, head: &EntryHead, at_least: i64) -> bool {
-        head.first_offset >= at_least
+    pub(super) fn may_hold(&self, head: &EntryHead, min_offset: i64) -> bool {
+        head.first_offset >= min_offset
             && head.last_offset < self.upper
             && i32::try_from(head.last_offset.saturating_sub(self.base)).is_ok()
+    }
+
+    /// Whether the batch that follows at the position `end` begins at an offset that this batch
+    /// claims or has skipped. Suppose that offset 10 is expected, this batch claims 74-83, and the
+    /// next begins at 20. Then damage has probably raised this batch's base offset.
+    fn overlaps_successor(
+        &self,
+        window: &mut Window<'_>,
+        end: u64,
+        head: &EntryHead,
+        min_offset: i64,
+    ) -> io::Result<bool> {
+        let next = window.head(self.layout, end)?;
+        Ok(next.is_ok_and(|next| (min_offset..=head.last_offset).contains(&next.first_offset)))
     }
 
     /// Confirms the length of a record in format 1, which has no checksum. At the record's `end`,
@@ -177,7 +188,7 @@ impl Bounds {
     pub fn good_in<'b>(
         &self,
         bytes: &'b [u8],
-        at_least: i64,
+        min_offset: i64,
         checked: &Range<i64>,
     ) -> Option<(EntryHead, StoredRecord<'b>)> {
         let (head, stored) = if checked.is_empty() {
@@ -197,27 +208,27 @@ impl Bounds {
                 return None;
             }
         }
-        self.may_hold(&head, at_least).then_some((head, stored))
+        self.may_hold(&head, min_offset).then_some((head, stored))
     }
 }
 
 /// An index may hold garbage, so its entries count only where the segment confirms them.
 impl Bounds {
     /// Whether an offset index entry points to an intact batch that ends at the entry's offset, and
-    /// begins at `at_least` or later.
+    /// begins at `min_offset` or later.
     pub(crate) fn points_to_intact_batch(
         &self,
         window: &mut Window<'_>,
-        entry: OffsetRow,
-        at_least: i64,
+        index_entry: OffsetRow,
+        min_offset: i64,
     ) -> io::Result<bool> {
-        let position = u64::from(entry.position);
+        let position = u64::from(index_entry.position);
         // A damaged index may have a million garbage entries. Most are refuted cheaply, because the
         // first bytes at their position do not show the segment's record format.
         if window.layout_at(position)? != Some(self.layout) {
             return Ok(false);
         }
-        let Some(head) = self.indexed_head(window, entry, at_least)? else {
+        let Some(head) = self.indexed_head(window, index_entry, min_offset)? else {
             return Ok(false);
         };
         // The index entry confirms the batch's offset, so a gap before it needs no further check.
@@ -229,26 +240,29 @@ impl Bounds {
     pub(in crate::storage) fn indexed_head(
         &self,
         window: &mut Window<'_>,
-        entry: OffsetRow,
-        at_least: i64,
+        index_entry: OffsetRow,
+        min_offset: i64,
     ) -> io::Result<Option<EntryHead>> {
-        let offset = self.base + i64::from(entry.relative);
-        let head = self.good_head(window, entry.position.into(), at_least)?;
+        let offset = self.base + i64::from(index_entry.relative);
+        let head = self.good_head(window, index_entry.position.into(), min_offset)?;
         Ok(head.ok().filter(|head| head.last_offset == offset))
     }
 
-    /// The position and first offset of the first intact batch that one of `entries` points to.
+    /// The start of the first intact batch that one of `entries` points to.
     pub(super) fn first_intact(
         &self,
         window: &mut Window<'_>,
         entries: impl Iterator<Item = OffsetRow>,
-        at_least: i64,
-    ) -> io::Result<Option<(u64, i64)>> {
-        for entry in entries {
-            if self.points_to_intact_batch(window, entry, at_least)? {
-                let position = u64::from(entry.position);
+        min_offset: i64,
+    ) -> io::Result<Option<Boundary>> {
+        for index_entry in entries {
+            if self.points_to_intact_batch(window, index_entry, min_offset)? {
+                let position = u64::from(index_entry.position);
                 let head = window.head(self.layout, position)?;
-                return Ok(head.ok().map(|head| (position, head.first_offset)));
+                return Ok(head.ok().map(|head| Boundary {
+                    position,
+                    offset: head.first_offset,
+                }));
             }
         }
         Ok(None)
@@ -257,8 +271,8 @@ impl Bounds {
     /// Whether the index has an entry for the batch with this position and header.
     fn is_indexed(&self, index: &dyn OffsetRows, position: u64, head: &EntryHead) -> bool {
         let number = count_entries_up_to(index, position).checked_sub(1);
-        let entry = number.and_then(|number| index.row(number));
-        entry.is_some() && entry == OffsetRow::of(self.base, position, head)
+        let index_entry = number.and_then(|number| index.row(number));
+        index_entry.is_some() && index_entry == OffsetRow::of(self.base, position, head)
     }
 }
 
@@ -270,21 +284,21 @@ pub(super) fn index_entries_inside(
     let numbers =
         count_entries_up_to(index, positions.start)..count_entries_up_to(index, positions.end);
     let found = numbers.filter_map(move |number| index.row(number));
-    found.filter(move |entry| points_inside(*entry, &positions))
+    found.filter(move |index_entry| points_inside(*index_entry, &positions))
 }
 
 /// Whether an index entry points after the start of `positions`, and before their end.
-pub(super) fn points_inside(entry: OffsetRow, positions: &Range<u64>) -> bool {
-    (positions.start + 1..positions.end).contains(&entry.position.into())
+pub(super) fn points_inside(index_entry: OffsetRow, positions: &Range<u64>) -> bool {
+    (positions.start + 1..positions.end).contains(&index_entry.position.into())
 }
 
 /// Counts the entries of a sorted index that point to `position` or before it. Preallocated zeros
 /// may follow the real entries, so position 0 counts only in the first entry.
 fn count_entries_up_to(index: &dyn OffsetRows, position: u64) -> usize {
     partition_point(index.row_count(), |number| {
-        let entry = index.row(number);
-        entry.is_some_and(|entry| {
-            u64::from(entry.position) <= position && (entry.position > 0 || number == 0)
+        let index_entry = index.row(number);
+        index_entry.is_some_and(|index_entry| {
+            u64::from(index_entry.position) <= position && (index_entry.position > 0 || number == 0)
         })
     })
 }
@@ -337,16 +351,14 @@ pub fn detect_bounds(
     };
     let at_start = bounds_at(window, 0)?;
     if let Some(bounds) = at_start
-        && bounds
-            .good_entry_with_index(window, index, 0, base)?
-            .is_ok()
+        && bounds.intact_batch(window, index, 0, base)?.is_ok()
     {
         return Ok(at_start);
     }
-    for entry in (0..index.row_count()).filter_map(|number| index.row(number)) {
-        if entry.position > 0
-            && let Some(bounds) = bounds_at(window, entry.position.into())?
-            && bounds.points_to_intact_batch(window, entry, base)?
+    for index_entry in (0..index.row_count()).filter_map(|number| index.row(number)) {
+        if index_entry.position > 0
+            && let Some(bounds) = bounds_at(window, index_entry.position.into())?
+            && bounds.points_to_intact_batch(window, index_entry, base)?
         {
             return Ok(Some(bounds));
         }

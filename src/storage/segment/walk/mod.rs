@@ -11,6 +11,13 @@
 //! and 2. Names such as [`Step::Entry`] and [`EntryHead`] call it an entry. A [`Window`] reads the
 //! `.log` file through a buffer, and its *limit* is the position at which the scan ends.
 //!
+//! | To advance with | It checks | At damage, it |
+//! |---|---|---|
+//! | `step` | the whole batch | skips the damaged range, and returns it |
+//! | `skip_to_intact` | the whole batch | skips it silently |
+//! | `next_intact` | the whole batch | stays, and returns what is wrong |
+//! | `next_header_only` | the header | stays |
+//!
 //! A walk neither decodes the records of a Kafka batch nor checks its leader epoch.
 //! `storage/verify.rs` adds those checks.
 
@@ -24,11 +31,11 @@ use std::io;
 use crate::format::batch::{self, BatchHead};
 use crate::format::{DecodeError, EntryHead, Layout, Reason};
 
-use super::log_end::LogEnd;
+use super::log_end::LogEndEvidence;
 use super::offset_index::OffsetRows;
 use super::sparse_index::partition_point;
 use super::window::Window;
-use bounds::LONG_ENTRY_BYTES;
+use bounds::LONG_BATCH_BYTES;
 pub use bounds::{Bounds, detect_bounds};
 
 /// One step of a [`Walk`].
@@ -62,6 +69,15 @@ pub struct Stretch {
     pub error: DecodeError,
 }
 
+/// A place in a segment at which a batch begins or ends.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct Boundary {
+    /// The position in the `.log` file.
+    pub(in crate::storage) position: u64,
+    /// The offset at which reading continues from there.
+    pub(in crate::storage) offset: i64,
+}
+
 /// The progress of a scan through a segment. It holds no file, so a scan can pause and resume with
 /// another window.
 #[derive(Debug)]
@@ -79,7 +95,7 @@ pub struct Walk {
     /// them again at each damaged range would take quadratic time.
     passed_index_entries: usize,
     /// See [`Walk::with_log_end`].
-    log_end: Option<LogEnd>,
+    log_end: Option<LogEndEvidence>,
 }
 
 impl Walk {
@@ -107,12 +123,12 @@ impl Walk {
         let entry_if_below = |number| {
             index
                 .row(number)
-                .filter(|entry| bounds.base + i64::from(entry.relative) < offset)
+                .filter(|index_entry| bounds.base + i64::from(index_entry.relative) < offset)
         };
         let count = partition_point(index.row_count(), |number| entry_if_below(number).is_some());
-        for entry in (0..count).rev().filter_map(entry_if_below) {
-            if bounds.points_to_intact_batch(window, entry, bounds.base)? {
-                return Ok(Self::new(bounds, entry.position.into(), bounds.base));
+        for index_entry in (0..count).rev().filter_map(entry_if_below) {
+            if bounds.points_to_intact_batch(window, index_entry, bounds.base)? {
+                return Ok(Self::new(bounds, index_entry.position.into(), bounds.base));
             }
         }
         Ok(Self::new(bounds, 0, bounds.base))
@@ -120,8 +136,8 @@ impl Walk {
 
     /// Makes the walk also check the base offset of the log's final batch. A checksum does not
     /// cover the base offset, and the final batch has no successor that could contradict a wrong
-    /// one. So it is compared with what [`LogEnd`] knows, such as the recovery point.
-    pub(crate) fn with_log_end(mut self, log_end: Option<LogEnd>) -> Self {
+    /// one. So it is compared with what [`LogEndEvidence`] knows, such as the recovery point.
+    pub(crate) fn with_log_end(mut self, log_end: Option<LogEndEvidence>) -> Self {
         self.log_end = log_end;
         self
     }
@@ -133,6 +149,15 @@ impl Walk {
     /// Where the next step begins.
     pub(in crate::storage) fn position(&self) -> u64 {
         self.position
+    }
+
+    /// How far the walk has come.
+    #[inline]
+    pub(in crate::storage) fn boundary(&self) -> Boundary {
+        Boundary {
+            position: self.position,
+            offset: self.expected,
+        }
     }
 
     /// The lowest offset that the next batch may have.
@@ -155,7 +180,9 @@ impl Walk {
             Ok(head) => return Ok(Step::Entry { position, head }),
             Err(error) => error,
         };
-        (self.position, self.expected) = self.resync(window, index)?;
+        let resume_at = self.resync(window, index)?;
+        self.position = resume_at.position;
+        self.expected = resume_at.offset;
         Ok(Step::Damage(Stretch {
             position,
             offset,
@@ -171,8 +198,9 @@ impl Walk {
         window: &mut Window<'_>,
         index: &dyn OffsetRows,
     ) -> io::Result<Result<EntryHead, DecodeError>> {
-        let checked =
-            (self.bounds).good_entry_with_index(window, index, self.position, self.expected)?;
+        let checked = self
+            .bounds
+            .intact_batch(window, index, self.position, self.expected)?;
         let head = match checked {
             Ok((head, _)) => head,
             Err(error) => return Ok(Err(error)),
@@ -199,7 +227,7 @@ impl Walk {
     }
 
     /// Advances over the next intact batch, skipping any damage. Returns its position and header.
-    pub(in crate::storage) fn next_entry(
+    pub(in crate::storage) fn skip_to_intact(
         &mut self,
         window: &mut Window<'_>,
         index: &dyn OffsetRows,
@@ -215,7 +243,7 @@ impl Walk {
 
     /// Advances over the next batch, checking only its header. Returns its position and header, or
     /// `None` at the window's limit and at an invalid header.
-    pub(in crate::storage) fn next_head(
+    pub(in crate::storage) fn next_header_only(
         &mut self,
         window: &mut Window<'_>,
     ) -> io::Result<Option<(u64, EntryHead)>> {
@@ -246,7 +274,7 @@ impl Walk {
         let mut rest = window.loaded(self.position).unwrap_or_default();
         while let Ok((head, bytes)) = batch::frame(rest)
             && head.base_offset == self.expected
-            && head.length < LONG_ENTRY_BYTES
+            && head.length < LONG_BATCH_BYTES
             && self.bounds.may_hold(&head.entry(), self.expected)
             && is_wanted(self.position, &head)
             && head.has_crc_of(bytes)

@@ -9,32 +9,32 @@
 
 use std::io;
 
-use super::Walk;
 use super::bounds::{index_entries_inside, points_inside};
+use super::{Boundary, Walk};
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::format::{EntryHead, Layout};
 use crate::storage::segment::offset_index::{OffsetRow, OffsetRows};
 use crate::storage::segment::window::Window;
 
 impl Walk {
-    /// Finds where to resume after the damaged batch at `self.position`. Returns the position and
-    /// first offset of an intact batch, or else the end of the segment and `bounds.upper`.
+    /// Finds where to resume after the damaged batch at `self.position`. That is the start of an
+    /// intact batch, or else the end of the segment.
     pub(super) fn resync(
         &mut self,
         window: &mut Window<'_>,
         index: &dyn OffsetRows,
-    ) -> io::Result<(u64, i64)> {
+    ) -> io::Result<Boundary> {
         let bounds = self.bounds;
-        if let Some((position, offset)) = self.follow_lengths(window)? {
+        if let Some(by_lengths) = self.follow_lengths(window)? {
             // A damaged length may have jumped over intact batches. Resume at the first of those
             // that the index knows.
-            let skipped = index_entries_inside(index, self.position..position);
+            let skipped = index_entries_inside(index, self.position..by_lengths.position);
             let earlier = bounds.first_intact(window, skipped, self.expected)?;
-            return Ok(earlier.unwrap_or((position, offset)));
+            return Ok(earlier.unwrap_or(by_lengths));
         }
         // Try each index entry that points after the damage.
         let rest = self.position..window.limit();
-        let is_passed = |entry: OffsetRow| u64::from(entry.position) <= rest.start;
+        let is_passed = |index_entry: OffsetRow| u64::from(index_entry.position) <= rest.start;
         while self.passed_index_entries < index.row_count()
             && index.row(self.passed_index_entries).is_some_and(is_passed)
         {
@@ -42,28 +42,35 @@ impl Walk {
         }
         let later = (self.passed_index_entries..index.row_count())
             .filter_map(|number| index.row(number))
-            .filter(|entry| points_inside(*entry, &rest));
+            .filter(|index_entry| points_inside(*index_entry, &rest));
         let indexed = bounds.first_intact(window, later, self.expected)?;
-        Ok(indexed.unwrap_or((rest.end, bounds.upper)))
+        Ok(indexed.unwrap_or(self.segment_end(window)))
+    }
+
+    fn segment_end(&self, window: &Window<'_>) -> Boundary {
+        Boundary {
+            position: window.limit(),
+            offset: self.bounds.upper,
+        }
     }
 
     /// Skips damaged batches by their length fields, until it reaches an intact batch or exactly
-    /// the end of the segment. Returns the position and offset there, or `None` if it reaches
-    /// neither.
-    fn follow_lengths(&self, window: &mut Window<'_>) -> io::Result<Option<(u64, i64)>> {
+    /// the end of the segment. Returns `None` if it reaches neither.
+    fn follow_lengths(&self, window: &mut Window<'_>) -> io::Result<Option<Boundary>> {
         let mut position = self.position;
         while let Ok(head) = window.head(self.bounds.layout, position)? {
             let rejected_position = position;
             position += u64::from(head.length);
             if position >= window.limit() {
-                return Ok((position == window.limit()).then_some((position, self.bounds.upper)));
+                return Ok((position == window.limit()).then_some(self.segment_end(window)));
             }
             // `expected` is not raised for the skipped bytes. They may be a duplicate or a stray
             // write, which used no offsets.
             if let Ok((head, _)) = self.bounds.good_entry(window, position, self.expected)?
                 && !self.has_lowered_base_offset(window, rejected_position, &head)?
             {
-                return Ok(Some((position, head.first_offset)));
+                let offset = head.first_offset;
+                return Ok(Some(Boundary { position, offset }));
             }
         }
         Ok(None)
@@ -107,9 +114,10 @@ impl Walk {
         // Rule 2: the candidate would fit between the rejected batch and the next batch or segment.
         // In the example, it needs 10 offsets, and 20-29 are free.
         let end = rejected_position + u64::from(rejected.length) + u64::from(candidate.length);
+        let has_known_end_offset = bounds.upper < i64::MAX;
         let next_offset = match window.head(bounds.layout, end)? {
             Ok(next) => next.first_offset,
-            Err(_) if end == window.limit() && bounds.upper < i64::MAX => bounds.upper,
+            Err(_) if end == window.limit() && has_known_end_offset => bounds.upper,
             Err(_) => return Ok(false),
         };
         let free_offsets = next_offset
