@@ -251,14 +251,7 @@ fn modules_name_only_what_is_below_them() {
 
 #[test]
 fn the_store_names_no_coordinator() {
-    let store = [
-        "read/",
-        "registry.rs",
-        "store.rs",
-        "topics/",
-        "upkeep/",
-        "write/",
-    ];
+    let store = ["logs/", "read/", "store.rs", "topics/", "upkeep/", "write/"];
     let above = [
         "Broker<",
         "Coordinator",

@@ -22,26 +22,19 @@ pub mod configs;
 mod coordinator;
 mod deadlines;
 mod diagnosis;
-pub(crate) mod disk_space;
 mod errors;
 mod faults;
 mod groups;
 mod hash;
-mod health;
 mod history;
 #[cfg(test)]
 mod invariants;
-mod last_backup;
-mod leader_epochs;
 mod limits;
 mod log_allowance;
-mod lowered_limits;
+mod logs;
 mod pace;
-mod partition;
-mod partitioner;
 mod read;
 mod refusals;
-mod registry;
 mod restore;
 mod rollback;
 mod security;
@@ -53,7 +46,6 @@ mod store;
 mod stored_settings;
 mod time;
 mod topics;
-mod total_room;
 mod transactions;
 mod turn;
 mod upkeep;
@@ -76,6 +68,7 @@ use crate::storage::FsyncPolicy;
 
 pub(crate) use coordinator::lag::TopicLags;
 use groups::{Groups, Leave};
+use logs::registry::check_own_name;
 use read::reader::Reader;
 use store::Store;
 pub(crate) use write::deferred::Deferral;
@@ -94,12 +87,14 @@ pub(crate) use diagnosis::{Activity, Diagnosis};
 pub(crate) use faults::FaultRule;
 pub use groups::{ConsumeId, Ticket};
 pub(crate) use history::{LagChart, STEPS_MAX as HISTORY_STEPS_MAX, TrafficChart};
+#[cfg(feature = "cli")]
+pub(crate) use logs::disk_space::is_low_space;
+pub use logs::registry::is_internal;
 pub(crate) use read::batch_fetch::FetchOptions;
 pub(crate) use read::batches::{PartitionData, SlotResults};
 pub use read::browse::contents;
 pub(crate) use read::reader::ResponseMemory;
 pub(crate) use refusals::{Refusal, RefusalKind, Subject};
-pub use registry::is_internal;
 #[cfg(feature = "cli")]
 pub(crate) use rollback::report::reset_command;
 pub(crate) use security::store as policy_store;
@@ -188,9 +183,9 @@ impl<F: Fs> Broker<F> {
             |()| reply(Response::Done),
             |ticket| Outcome::Commit(Ok(ticket)),
         );
-        self.store.last_heard = now.mono;
+        self.store.logs.last_heard = now.mono;
         if is_change(request) {
-            self.store.look_at_owner(now)?;
+            self.store.logs.look_at_owner(now)?;
             self.drop_resolved_refusals();
         }
         let mut coordinator = self.coordinator();
@@ -229,7 +224,7 @@ impl<F: Fs> Broker<F> {
 
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
-        self.store.waiters.fetches.close(connection);
+        self.store.readers.waiters.fetches.close(connection);
         self.coordinator().end_share_wait(connection);
         self.coordinator().disconnect_worker(connection);
         self.coordinator().leave(connection, Leave::Gone);
@@ -238,11 +233,11 @@ impl<F: Fs> Broker<F> {
         self.observations.disconnect(connection);
 
         self.transactions
-            .disconnect(connection, self.store.last_heard);
+            .disconnect(connection, self.store.logs.last_heard);
         self.groups.forget_name(connection);
         self.groups
             .classic
-            .forget(connection, self.store.last_heard);
+            .forget(connection, self.store.logs.last_heard);
     }
 
     /// The connection wants no more of what it waits for; what it was sent is on its way.
@@ -253,7 +248,7 @@ impl<F: Fs> Broker<F> {
 
     /// Closes files that are open only because somebody may read them again, where their descriptors are wanted. Returns whether there were any.
     pub fn let_go_descriptors(&self) -> bool {
-        self.store.context.let_go_descriptors()
+        self.store.logs.context.let_go_descriptors()
     }
 
     /// Tells how many connections there are now, for STATS.
@@ -273,7 +268,7 @@ impl<F: Fs> Broker<F> {
     /// What it was started with.
     #[must_use]
     pub fn settings(&self) -> &Settings {
-        &self.store.settings
+        &self.store.logs.settings
     }
 
     /// FORGET.

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use super::Broker;
+use super::logs::Logs;
 use super::store::Store;
 use super::write::state_log::StateLog;
 use crate::api::{Now, SCHEMAS_TOPIC, counted, quoted};
 use crate::fs::{Fs, may_be_transient};
 use crate::storage::Error;
 use crate::storage::data_dir::random_id;
-use crate::storage::data_dir::restore::{RESTORED, Restored};
+use crate::storage::data_dir::restore::{RESTORED, RETENTION_HOLD_MS, Restored};
 use crate::storage::data_dir::rollback::ROLLBACK;
 
 /// The schema ids that are skipped at least: more than a registry assigns between a backup and its restore.
@@ -34,9 +35,9 @@ const SCHEMAS: StateLog = StateLog {
 impl<F: Fs> Store<F> {
     /// Loads what an earlier restore left, and notices a new one. Call it before the logs are opened.
     pub(super) fn load_restored(&mut self, now: Now) -> Result<(), Error> {
-        self.is_restoring = self.data_dir.is_marked()?;
-        let path = self.settings.data_dir.join(RESTORED);
-        let mut restored = match Restored::read(&self.fs, &self.settings.data_dir) {
+        self.is_restoring = self.logs.data_dir.is_marked()?;
+        let path = self.logs.settings.data_dir.join(RESTORED);
+        let mut restored = match Restored::read(&self.logs.fs, &self.logs.settings.data_dir) {
             Ok(restored) => restored,
             Err(error) if may_be_transient(&error) => return Err(Error::io("read", &path)(error)),
             Err(error) => {
@@ -52,7 +53,8 @@ impl<F: Fs> Store<F> {
             // A clock that was ahead must not stop expiry until that date.
             restored.time_ms = restored.time_ms.min(now.wall_ms);
         }
-        self.context
+        self.logs
+            .context
             .restored
             .replace(restored.or_else(|| self.is_restoring.then(Restored::default)));
         Ok(())
@@ -60,26 +62,18 @@ impl<F: Fs> Store<F> {
 
     /// Stores what a copy needs to know of its original.
     fn describe_directory(&mut self) -> Result<(), Error> {
-        if self.data_dir.is_read_only() {
+        if self.logs.data_dir.is_read_only() {
             return Ok(());
         }
-        let topics = self.topics.len() + self.unserved.len();
-        let id = self.data_dir.ensure_id(topics > 0);
+        let topics = self.logs.topics.len() + self.logs.unserved.len();
+        let id = self.logs.data_dir.ensure_id(topics > 0);
         self.store_settings().and(id)
-    }
-
-    /// The time of the latest restore, from which the expiry of groups counts at the earliest.
-    pub(super) fn restored_ms(&self) -> i64 {
-        self.context
-            .restored
-            .borrow()
-            .as_ref()
-            .map_or(i64::MIN, |restored| restored.time_ms)
     }
 
     /// The lowest id for a new schema.
     pub(super) fn schema_id_floor(&self) -> i32 {
-        self.context
+        self.logs
+            .context
             .restored
             .borrow()
             .as_ref()
@@ -108,10 +102,10 @@ impl<F: Fs> Store<F> {
     /// The topics that retention by time is about to empty, with their `retention.ms`. An offline partition may be that old too.
     fn expiring_topics(&mut self, now: Now) -> BTreeMap<String, i64> {
         let mut expiring = BTreeMap::new();
-        for topic in self.topics.iter() {
+        for topic in self.logs.topics.iter() {
             let mut retention_ms = None;
             let is_expiring = topic.partitions.iter().all(|&key| {
-                self.partitions.get_mut(key).is_some_and(|partition| {
+                self.logs.partitions.get_mut(key).is_some_and(|partition| {
                     let log = &mut partition.log;
                     let config = *log.config();
                     if config.cleanup.deletes() && (log.bytes() > 0 || log.is_offline()) {
@@ -129,10 +123,10 @@ impl<F: Fs> Store<F> {
 
     /// Names the restored moment, for a day.
     pub(super) fn restored_warning(&self, now: Now) -> Option<String> {
-        let restored = self.context.restored.borrow();
+        let restored = self.logs.context.restored.borrow();
         let restored = restored
             .as_ref()
-            .filter(|_| self.first_day_left_ms(now) > 0)?;
+            .filter(|_| self.logs.first_day_left_ms(now) > 0)?;
         let backup = match &restored.backup_time {
             Some(time) => format!("the backup of {}", quoted(time.as_bytes())),
             None => "a copy of unknown age".to_owned(),
@@ -144,9 +138,9 @@ impl<F: Fs> Store<F> {
 
     /// Names the topics in which retention waits.
     pub(super) fn retention_hold_warning(&self, now: Now) -> Option<String> {
-        let restored = self.context.restored.borrow();
+        let restored = self.logs.context.restored.borrow();
         let held = restored.as_ref()?.held.keys().filter_map(|name| {
-            let log = self.log(self.partition_key(name, 0)?)?;
+            let log = self.logs.log(self.logs.partition_key(name, 0)?)?;
             Some((name.as_str(), log.retention().hold_left_ms(now.wall_ms)?))
         });
         let (mut names, left_ms): (Vec<_>, Vec<_>) = held.unzip();
@@ -165,6 +159,24 @@ impl<F: Fs> Store<F> {
     }
 }
 
+impl<F: Fs> Logs<F> {
+    /// The time of the latest restore, from which the expiry of groups counts at the earliest.
+    pub(super) fn restored_ms(&self) -> i64 {
+        self.context
+            .restored
+            .borrow()
+            .as_ref()
+            .map_or(i64::MIN, |restored| restored.time_ms)
+    }
+
+    pub(super) fn first_day_left_ms(&self, now: Now) -> i64 {
+        let age_ms = self
+            .context
+            .age_ms(self.restored_ms(), now.wall_ms, RETENTION_HOLD_MS);
+        RETENTION_HOLD_MS.saturating_sub(age_ms).max(0)
+    }
+}
+
 impl<F: Fs> Broker<F> {
     /// The last step of startup. If this is a first start, the coordinator has already applied the rollback.
     pub(super) fn finish_restore(&mut self, now: Now) -> Result<(), Error> {
@@ -176,11 +188,11 @@ impl<F: Fs> Broker<F> {
         if let Err(error) = &recorded {
             log::warn!("the file {ROLLBACK} will be written later: {error}");
         }
-        if self.store.is_restoring && !self.store.data_dir.is_read_only() {
+        if self.store.is_restoring && !self.store.logs.data_dir.is_read_only() {
             let restored = Restored {
                 time_ms: now.wall_ms,
-                backup_time: self.store.data_dir.backup_time(),
-                epoch: self.store.leader_epoch(),
+                backup_time: self.store.logs.data_dir.backup_time(),
+                epoch: self.store.logs.leader_epoch(),
                 schema_id_floor: self.store.next_schema_id_floor()?,
                 held: self.store.expiring_topics(now),
             };
@@ -191,7 +203,7 @@ impl<F: Fs> Broker<F> {
             if let Err(cause) = recorded.and_then(|()| self.store_restored(&restored, described)) {
                 log::warn!("the next start also counts as the first after the restore: {cause}");
             }
-            self.store.context.restored.replace(Some(restored));
+            self.store.logs.context.restored.replace(Some(restored));
         }
         let hold = self.store.retention_hold_warning(now);
         for warning in hold
@@ -212,11 +224,11 @@ impl<F: Fs> Broker<F> {
             .check_state(SCHEMAS)
             .map_err(|error| error.to_string())?;
         self.store.is_restoring = false;
-        if let Some(topic) = self.store.unserved.keys().next() {
+        if let Some(topic) = self.store.logs.unserved.keys().next() {
             return Err(format!("topic {topic} could not be opened"));
         }
         described
-            .and_then(|()| self.store.data_dir.complete_restore(restored))
+            .and_then(|()| self.store.logs.data_dir.complete_restore(restored))
             .map_err(|error| error.to_string())
     }
 }

@@ -1,33 +1,27 @@
 //! The start and the orderly stop.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
 
-#[cfg(feature = "cli")]
 use crate::api::{ApiError, ErrorCode};
 use crate::api::{Now, PartitionKey};
 use crate::broker::configs::{Config, Defaults, Overrides};
 use crate::broker::coordinator::suspension::Suspension;
 use crate::broker::groups::Groups;
 use crate::broker::groups::classic::Classic;
-use crate::broker::partition::{Partition, Partitions};
-use crate::broker::read::waiters::Waiters;
-use crate::broker::registry::Topics;
+#[cfg(feature = "cli")]
+use crate::broker::logs::Logs;
+use crate::broker::logs::partition::{Partition, Partitions};
+use crate::broker::logs::registry::Topics;
+use crate::broker::read::Readers;
 use crate::broker::security::Security;
 use crate::broker::stats::Stats;
 use crate::broker::store::Store;
 use crate::broker::stored_settings::SettingsState;
 use crate::broker::transactions::Transactions;
-use crate::broker::upkeep::backup::Backup;
-use crate::broker::upkeep::compaction::Cleaner;
-use crate::broker::upkeep::deletions::Removals;
-use crate::broker::upkeep::producers::SnapshotQueue;
-use crate::broker::upkeep::retention::Retention;
-use crate::broker::write::admission::{Ownership, Space};
-use crate::broker::write::durability::Durability;
+use crate::broker::upkeep::Upkeep;
 use crate::broker::write::journal::Journaling;
 use crate::broker::{Broker, Purpose, Settings, errors, is_internal};
 use crate::clock::Clock;
@@ -72,55 +66,44 @@ impl<F: Fs> Broker<F> {
         let loaded = data_dir.load_topics().map_err(words)?;
         let is_synced = prepare_writes(&data_dir, !is_clean && !loaded.topics.is_empty());
         let checkpoints = Rc::clone(data_dir.checkpoints());
-        let context = Rc::new(LogContext::new(fs.clone(), settings.fsync, checkpoints));
+        let context = Rc::new(LogContext::new(fs, settings.fsync, checkpoints));
         let replayed = context.replay_journal(&settings.data_dir).map_err(words)?;
         context.load_uptime(&settings.data_dir, clock.now());
         context.sync_at_once(is_synced);
         context.upgrade(&settings.data_dir, &loaded);
         let groups = Groups::new(started.mono, Classic::new(random_id().map_err(words)?));
+        let defaults = defaults_by_source.merged();
+        let shared = Rc::clone(&context);
+        let logs = Logs::new(settings, defaults, data_dir, shared, loaded.unfinished);
         let mut store = Store {
-            fs,
-            space: Space::default(),
-            write_failures: super::health::WriteFailures::default(),
-            ownership: Ownership::default(),
-            reserves_schemas: false,
-            reads: super::read::state::ReadState::new(&settings),
-            settings,
-            data_dir,
-            context: Rc::clone(&context),
-            defaults: defaults_by_source.merged(),
-            defaults_by_source,
-            topics: Topics::default(),
-            unserved: BTreeMap::new(),
-            last: None,
-            partitions: Partitions::new(),
-            turn: 0,
-            last_heard: Duration::ZERO,
-            time: super::time::Timekeeping::new(clock),
-            durability: Durability::default(),
             journal: Journaling::new(replayed.kept.is_some()),
-            waiters: Waiters::default(),
-            retention: Retention::new(started.mono.saturating_add(delay)),
-            scrub: super::upkeep::scrub::Scrub::default(),
-            cleaner: Cleaner::new(),
-            backup: Backup::default(),
-            is_restoring: false,
+            last: None,
+            readers: Readers::new(&logs.settings),
+            upkeep: Upkeep::new(started.mono.saturating_add(delay)),
             rollback: super::rollback::RollbackState::default(),
-            stored_settings: SettingsState::new(purpose),
-            snapshots: SnapshotQueue::default(),
-            removals: Removals::new(loaded.unfinished),
             making: VecDeque::new(),
             makings: 0,
             made_in_turn: 0,
             grown: Vec::new(),
+            reserves_schemas: false,
+            defaults_by_source,
+            stored_settings: SettingsState::new(purpose),
+            is_restoring: false,
+            turn: 0,
+            time: super::time::Timekeeping::new(clock),
             stats: Stats::since(started),
+            logs,
         };
+        store.logs.turn_start = clock.mono();
         store.open_all(&loaded.topics, StartFrom { is_clean }, clock)?;
         store.leave_all_unserved(&loaded.unserved)?;
-        store.unserved.extend(loaded.unread);
+        store.logs.unserved.extend(loaded.unread);
         store.mark_damaged(&loaded.lost, &replayed);
-        store.durability.journal_due = replayed.needs_space.then_some(started.mono);
-        store.begin_leader_epoch(started.wall_ms).map_err(words)?;
+        store.logs.durability.journal_due = replayed.needs_space.then_some(started.mono);
+        store
+            .logs
+            .begin_leader_epoch(started.wall_ms)
+            .map_err(words)?;
         store.after_open(is_clean, clock.now());
         Self::load(store, groups, security, is_clean, clock).map_err(words)
     }
@@ -133,7 +116,9 @@ impl<F: Fs> Broker<F> {
         is_clean: bool,
         clock: &dyn Clock,
     ) -> Result<Self, Error> {
-        store.detect_rollback(is_clean, clock.now())?;
+        store
+            .rollback
+            .detect(&store.logs, store.is_restoring, is_clean, clock.now())?;
         let mut broker = Self {
             groups,
             transactions: Transactions::default(),
@@ -146,13 +131,21 @@ impl<F: Fs> Broker<F> {
             faults: super::faults::Faults::default(),
             store,
         };
-        broker.store.start_scrub(clock.now());
+        broker
+            .store
+            .upkeep
+            .scrub
+            .start(&mut broker.store.logs, clock.now());
         broker.load_coordinators(is_clean, clock);
-        broker.store.plan_snapshots();
+        broker.store.upkeep.snapshots.plan(&broker.store.logs);
         broker.finish_restore(clock.now())?;
         broker.find_abandoned_groups(clock.mono());
-        broker.store.announce_lowered_limits(clock.now());
-        broker.store.announce_oversized_total();
+        broker
+            .store
+            .upkeep
+            .retention
+            .announce_lowered_limits(&mut broker.store.logs, clock.now());
+        broker.store.logs.announce_oversized_total();
         Ok(broker)
     }
 
@@ -161,13 +154,17 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// One line; no marker was written then, and the process exits with 1.
     pub fn close(&mut self, clock: &dyn Clock) -> Result<(), String> {
-        if self.store.data_dir.is_read_only() {
+        if self.store.logs.data_dir.is_read_only() {
             return Ok(());
         }
         self.store
+            .logs
             .check_owner(clock.now())
             .map_err(|error| error.message)?;
-        self.store.remove_backup_ends();
+        self.store
+            .upkeep
+            .backup
+            .remove_backup_ends(&self.store.logs);
         self.store.complete_makings(clock.now());
         self.coordinator().rebalance_grown();
         self.coordinator().note_members(clock.now());
@@ -178,7 +175,7 @@ impl<F: Fs> Broker<F> {
         self.flush_with(usize::MAX, super::Deferral::FlushAll, clock);
         self.store.read_clock(clock);
         self.store_uptime();
-        self.store.store_findings();
+        self.store.upkeep.scrub.store_findings(&self.store.logs);
         self.store.close_files(clock)
     }
 
@@ -192,7 +189,8 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), ApiError> {
         let name = name.as_bytes();
-        if self.store.partition_count(name).is_some() || self.store.check_served(name).is_err() {
+        if self.store.partition_count(name).is_some() || self.store.logs.check_served(name).is_err()
+        {
             return Ok(());
         }
         self.coordinator()
@@ -210,22 +208,22 @@ impl<F: Fs> Store<F> {
             .iter()
             .map(|(topic, number)| (topic.as_str(), *number))
             .collect();
-        for partition in self.partitions.iter_mut() {
-            if let Some(topic) = self.topics.get(partition.topic)
+        for partition in self.logs.partitions.iter_mut() {
+            if let Some(topic) = self.logs.topics.get(partition.topic)
                 && (without_dir.contains(&(&*topic.name, partition.number))
                     || replayed.may_have_lost(&topic.name, partition.number))
             {
-                self.stats.corrupt_records += u64::from(partition.log.mark_damaged());
+                self.logs.corrupt_records += u64::from(partition.log.mark_damaged());
             }
         }
     }
 
     fn sync_opened(&mut self, now_ms: i64) {
-        if !self.context.sync_at_once(false) {
+        if !self.logs.context.sync_at_once(false) {
             return;
         }
-        let (fs, root) = (&self.fs, &self.settings.data_dir);
-        let opened = self.partitions.iter_mut().filter_map(|found| {
+        let (fs, root) = (&self.logs.fs, &self.logs.settings.data_dir);
+        let opened = self.logs.partitions.iter_mut().filter_map(|found| {
             let is_served = found.is_synced_with_all(fs, root);
             is_served.then_some(&mut found.log)
         });
@@ -243,27 +241,27 @@ impl<F: Fs> Store<F> {
         start: StartFrom,
         clock: &dyn Clock,
     ) -> Result<(), String> {
-        self.remove_backup_ends();
+        self.upkeep.backup.remove_backup_ends(&self.logs);
         self.load_restored(clock.now())
             .map_err(|error| error.to_string())?;
         self.load_settings(clock.now())?;
-        let damaged = self.stats.corrupt_records;
-        for is_last in [self.data_dir.is_read_only(), true] {
+        let damaged = self.logs.corrupt_records;
+        for is_last in [self.logs.data_dir.is_read_only(), true] {
             for file in files {
                 if let Err(error) = self.open_found(file, start, clock) {
                     self.leave_unserved(&file.name, &error)?;
                 }
             }
-            let has_failed = !self.unserved.is_empty()
-                || (self.partitions.iter())
+            let has_failed = !self.logs.unserved.is_empty()
+                || (self.logs.partitions.iter())
                     .any(|found| found.log.has_failed() || found.log.is_offline());
-            if is_last || !has_failed || !self.context.checkpoints.find_read_only() {
+            if is_last || !has_failed || !self.logs.context.checkpoints.find_read_only() {
                 break;
             }
-            self.topics = Topics::default();
-            self.partitions = Partitions::new();
-            self.unserved.clear();
-            self.stats.corrupt_records = damaged;
+            self.logs.topics = Topics::default();
+            self.logs.partitions = Partitions::new();
+            self.logs.unserved.clear();
+            self.logs.corrupt_records = damaged;
         }
         Ok(())
     }
@@ -278,7 +276,7 @@ impl<F: Fs> Store<F> {
         for fault in faults {
             log::error!("topics/{} is damaged: {fault}. {KEEPS_ALL}", file.name);
         }
-        if let Err(error) = self.in_force(Some(&overrides)).check() {
+        if let Err(error) = self.logs.in_force(Some(&overrides)).check() {
             log::warn!(
                 "topic={} has conflicting configs: {}",
                 file.name,
@@ -286,7 +284,9 @@ impl<F: Fs> Store<F> {
             );
         }
         let (config, now) = (
-            self.in_force_for_deletion(Some(&overrides)).log_settings(),
+            self.logs
+                .in_force_for_deletion(Some(&overrides))
+                .log_settings(),
             clock.now(),
         );
         let (name, mut logs) = (file.name.as_str(), Vec::new());
@@ -308,9 +308,9 @@ impl<F: Fs> Store<F> {
                         "fix that and restart the broker"
                     };
                     log::error!("topic={name} partition={number} is offline: {error}; {remedy}");
-                    let root = &self.settings.data_dir;
+                    let root = &self.logs.settings.data_dir;
                     logs.push(Log::offline(
-                        &self.context,
+                        &self.logs.context,
                         root,
                         (name, number),
                         config,
@@ -341,70 +341,77 @@ impl<F: Fs> Store<F> {
         log::error!(
             "topic={topic} is not served, because it cannot be opened: {error}; repair that and restart the broker"
         );
-        self.unserved.insert(topic.to_owned(), error.to_string());
+        self.logs
+            .unserved
+            .insert(topic.to_owned(), error.to_string());
         Ok(())
     }
 
     fn after_open(&mut self, is_clean: bool, now: Now) {
-        if self.data_dir.is_read_only() {
-            let refusal = errors::read_only(&self.settings.data_dir);
-            self.durability.failed = Some(refusal.clone());
-            self.ownership.refuse(refusal);
+        if self.logs.data_dir.is_read_only() {
+            let refusal = errors::read_only(&self.logs.settings.data_dir);
+            self.logs.durability.failed = Some(refusal.clone());
+            self.logs.ownership.refuse(refusal);
         } else {
             self.sync_opened(now.wall_ms);
-            if let Err(error) = self.data_dir.publish_min_free(self.settings.min_free_bytes) {
+            if let Err(error) = self
+                .logs
+                .data_dir
+                .publish_min_free(self.logs.settings.min_free_bytes)
+            {
                 log::warn!("backups may not respect --min-free-bytes: {error}");
             }
-            if let Err(error) = self.context.checkpoints.restore_recovery_points() {
+            if let Err(error) = self.logs.context.checkpoints.restore_recovery_points() {
                 log::warn!("{error}");
             }
         }
-        let (topics, partitions) = (self.topics.len(), self.partitions.len());
+        let (topics, partitions) = (self.logs.topics.len(), self.logs.partitions.len());
         if topics == 0 {
             // A new directory has no mark of a clean shutdown, and nothing to recover.
             log::info!("opened topics=0 partitions=0");
         } else {
             log::info!("opened topics={topics} partitions={partitions} clean={is_clean}");
         }
-        if topics > usize::try_from(self.settings.max_topics).unwrap_or(usize::MAX) {
+        if topics > usize::try_from(self.logs.settings.max_topics).unwrap_or(usize::MAX) {
             log::warn!(
                 "topics={topics} are more than --max-topics={}",
-                self.settings.max_topics
+                self.logs.settings.max_topics
             );
         }
-        if partitions > self.settings.max_partitions {
+        if partitions > self.logs.settings.max_partitions {
             log::warn!(
                 "partitions={partitions} are more than --max-partitions={}",
-                self.settings.max_partitions
+                self.logs.settings.max_partitions
             );
         }
         let has_failed = |found: &Partition<F>| found.log.has_failed() || found.log.is_full();
-        for key in self.partitions.keys_of(has_failed) {
-            self.fail_sync(key, &Error::ReadOnly);
+        for key in self.logs.partitions.keys_of(has_failed) {
+            self.logs.fail_sync(key, &Error::ReadOnly);
         }
     }
 
     /// Closes all logs. Many are synced by one call: a stop is a kill where it takes more than some seconds. Returns what failed first.
     fn close_logs(&mut self) -> Option<String> {
         let mut failure = None;
-        let mut begun = self.partitions.keys();
+        let mut begun = self.logs.partitions.keys();
         begun.retain(|&key| {
             let result = self
+                .logs
                 .partitions
                 .get_mut(key)
                 .map(|found| found.log.begin_close());
             self.note_closed(key, result, &mut failure)
         });
-        let root = self.settings.data_dir.clone();
+        let root = self.logs.settings.data_dir.clone();
         let mut is_synced = begun.len() >= SYNC_ALL_MIN;
         let mut has_staged = false;
         for &key in &begun {
-            if let Some(found) = self.partitions.get_mut(key).filter(|_| is_synced) {
-                has_staged |=
-                    found.is_synced_with_all(&self.fs, &root) && found.log.producer_state().stage();
+            if let Some(found) = self.logs.partitions.get_mut(key).filter(|_| is_synced) {
+                has_staged |= found.is_synced_with_all(&self.logs.fs, &root)
+                    && found.log.producer_state().stage();
             }
         }
-        if is_synced && let Err(error) = self.fs.sync_all(&root) {
+        if is_synced && let Err(error) = self.logs.fs.sync_all(&root) {
             is_synced = false;
             if error.kind() != io::ErrorKind::Unsupported && !is_out_of_descriptors(&error) {
                 self.fail_journaled_logs(&error);
@@ -412,8 +419,8 @@ impl<F: Fs> Store<F> {
             }
         }
         for key in begun {
-            let result = self.partitions.get_mut(key).map(|found| {
-                let is_synced = is_synced && found.is_synced_with_all(&self.fs, &root);
+            let result = self.logs.partitions.get_mut(key).map(|found| {
+                let is_synced = is_synced && found.is_synced_with_all(&self.logs.fs, &root);
                 found.log.end_close(is_synced)
             });
             self.note_closed(key, result, &mut failure);
@@ -421,7 +428,7 @@ impl<F: Fs> Store<F> {
         // For the names of the producer snapshots.
         if is_synced
             && has_staged
-            && let Err(error) = self.fs.sync_all(&root)
+            && let Err(error) = self.logs.fs.sync_all(&root)
         {
             failure.get_or_insert_with(|| format!("syncfs failed: {error}"));
         }
@@ -438,7 +445,7 @@ impl<F: Fs> Store<F> {
         let Some(Err(error)) = result else {
             return result.is_some();
         };
-        let (topic, number) = self.place(key);
+        let (topic, number) = self.logs.place(key);
         log::error!("topic={topic} partition={number} could not be closed: {error}");
         failure.get_or_insert_with(|| format!("{topic}/{number} could not be closed: {error}"));
         false
@@ -447,6 +454,7 @@ impl<F: Fs> Store<F> {
     /// Closes the logs and the journal after the last flush, and writes clean-shutdown.
     fn close_files(&mut self, clock: &dyn Clock) -> Result<(), String> {
         let mut failure = self
+            .logs
             .durability
             .failed
             .as_ref()
@@ -457,13 +465,13 @@ impl<F: Fs> Store<F> {
             .or(unclosed)
             .or(journal.err().map(|error| error.to_string()));
         // The last files need descriptors, which the logs may all hold.
-        self.context.let_go_descriptors();
-        for id in self.topics.doubtful() {
+        self.logs.context.let_go_descriptors();
+        for id in self.logs.topics.doubtful() {
             if let Err(error) = self.restore_topic(id) {
                 failure.get_or_insert(error.message);
             }
         }
-        for name in self.removals.unfinished_creations.clone() {
+        for name in self.logs.removals.unfinished_creations.clone() {
             // A clean start trusts the names it finds to be on the disk.
             if let Err(error) = self.free_name(&name) {
                 failure.get_or_insert(error.to_string());
@@ -471,10 +479,10 @@ impl<F: Fs> Store<F> {
         }
         self.checkpoint(clock.now().mono);
         // A log that stayed offline since a crash is neither checked nor synced. Only a weak policy has acknowledged unsynced records.
-        let offline = self.check_all_online().err();
-        let unrecovered = offline.filter(|_| !self.data_dir.was_clean());
+        let offline = self.logs.check_all_online().err();
+        let unrecovered = offline.filter(|_| !self.logs.data_dir.was_clean());
         let is_recovered = unrecovered.is_none() && !self.rollback.is_unrecorded;
-        if self.settings.fsync != FsyncPolicy::Always {
+        if self.logs.settings.fsync != FsyncPolicy::Always {
             failure = failure.or(unrecovered.map(|error| error.message));
         }
         if let Some(failure) = failure {
@@ -482,11 +490,11 @@ impl<F: Fs> Store<F> {
                 "the shutdown is not clean, so the next startup checks the ends of all logs: {failure}"
             ));
         }
-        let checkpoints = &self.context.checkpoints;
+        let checkpoints = &self.logs.context.checkpoints;
         let written = checkpoints.write_recovery_point();
         written
             .and_then(|()| checkpoints.write_log_start())
-            .and_then(|()| if is_recovered { self.data_dir.write_clean_marker() } else { Ok(()) })
+            .and_then(|()| if is_recovered { self.logs.data_dir.write_clean_marker() } else { Ok(()) })
             .map_err(|error| {
                 format!("the shutdown is not clean, so the next startup checks the ends of all logs: {error}")
             })

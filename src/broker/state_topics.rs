@@ -1,10 +1,9 @@
 //! Topics that hold the state of a schema registry or a mirror. Unlike the internal topics, any client can create them, by using their name.
 //! Their readers need a single partition in which nothing expires.
 
-use crate::api::{MIRROR_STATE_PREFIX, RequestError, SCHEMAS_TOPIC, counted};
-use crate::broker::configs::Overrides;
-use crate::broker::registry::Topic;
-use crate::broker::store::Store;
+use crate::api::{MIRROR_STATE_PREFIX, SCHEMAS_TOPIC, counted};
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::Topic;
 use crate::fs::Fs;
 
 const COMPACTED: (&str, &str) = ("cleanup.policy", "compact");
@@ -28,15 +27,7 @@ pub(super) fn is_always_compacted(topic: &Topic) -> bool {
         .any(|(name, value)| (name, &*value) == COMPACTED)
 }
 
-impl<F: Fs> Store<F> {
-    /// The partition count and settings of a topic that an append creates.
-    pub(super) fn automatic_topic(&self, name: &[u8]) -> Result<(u32, Overrides), RequestError> {
-        if is_state_topic(name) {
-            return Ok((1, Overrides::of_topic(STATE_CONFIGS)?));
-        }
-        Ok((self.partitions_of_new_topic(), Overrides::default()))
-    }
-
+impl<F: Fs> Logs<F> {
     pub(super) fn schemas_topic_warning(&self) -> Option<String> {
         let topic = self.topics.named(SCHEMAS_TOPIC.as_bytes())?;
         let policy = (!is_always_compacted(topic)).then(|| {

@@ -6,7 +6,7 @@ use crate::api::{Asked, Histogram, Now, PartitionHealth, Response, Times, Traffi
 use crate::fs::Fs;
 
 use super::Broker;
-use super::partition::Partition;
+use super::logs::partition::Partition;
 use super::slow_disk::SlowSyncs;
 
 /// What is counted as it happens. Sums start at 0 with the process.
@@ -36,8 +36,6 @@ pub(super) struct Stats {
     pub(super) schema_global_warning: Option<String>,
     /// Says that the records of a container are not on its volume.
     pub(super) volume_warning: Option<String>,
-    /// Records of all partitions, deleted ones included.
-    pub(super) traffic: Traffic,
     /// Syncs of a partition that the broker asked for.
     pub(super) fsyncs: u64,
     /// The longest of those for which the loop waited.
@@ -53,24 +51,6 @@ pub(super) struct Stats {
     turn_times: Histogram,
     /// Requests answered with an error.
     pub(super) errors: u64,
-    /// Damaged stretches met, by the start and by readers.
-    pub(super) corrupt_records: u64,
-    /// Segments that retention took out.
-    pub(super) retired_segments: u64,
-    /// Their bytes.
-    pub(super) retired_bytes: u64,
-    /// Rounds of compaction begun.
-    pub(super) cleaner_runs: u64,
-    /// Slices of them.
-    pub(super) cleaner_slices: u64,
-    /// Records that finished rounds looked at.
-    pub(super) cleaner_records_before: u64,
-    /// Records that they kept.
-    pub(super) cleaner_records_after: u64,
-    /// Bytes of segments that they replaced.
-    pub(super) cleaner_bytes_before: u64,
-    /// Bytes of those that took their place.
-    pub(super) cleaner_bytes_after: u64,
 }
 
 impl Stats {
@@ -115,7 +95,7 @@ impl<F: Fs> Broker<F> {
     pub fn note_turn(&mut self, took: Duration) {
         let stats = &mut self.store.stats;
         stats.turn_times.note(took, 1);
-        stats.slow_syncs.note_turn(self.store.time.turn_start, took);
+        stats.slow_syncs.note_turn(self.store.logs.turn_start, took);
         for (answered, times) in stats.answered.iter_mut().zip(&mut stats.answer_times) {
             if *answered > 0 {
                 times.note(took, u64::from(std::mem::take(answered)));
@@ -141,9 +121,9 @@ impl<F: Fs> Broker<F> {
 
     /// The traffic without the appends to internal topics, such as commits.
     pub(super) fn produced(&self) -> Traffic {
-        let (store, mut traffic) = (&self.store, self.store.stats.traffic);
-        let internal = store.topics.keys(|topic| super::is_internal(&topic.name));
-        for partition in internal.iter().filter_map(|key| store.partitions.get(*key)) {
+        let (logs, mut traffic) = (&self.store.logs, self.store.logs.traffic);
+        let internal = logs.topics.keys(|topic| super::is_internal(&topic.name));
+        for partition in internal.iter().filter_map(|key| logs.partitions.get(*key)) {
             traffic.records_in = traffic
                 .records_in
                 .saturating_sub(partition.traffic.records_in);
@@ -160,49 +140,49 @@ impl<F: Fs> Broker<F> {
 
     /// STATS.
     pub(super) fn stats(&mut self, group_count: usize, now: Now) -> Response {
-        let is_ready = self.store.check_health(now).is_ok();
-        let (store, stats) = (&self.store, &self.store.stats);
+        let is_ready = self.store.logs.check_health(now).is_ok();
+        let (logs, upkeep, stats) = (&self.store.logs, &self.store.upkeep, &self.store.stats);
+        let (cleaner, deleted) = (&upkeep.cleaner, upkeep.retention.deleted);
+        let rounds = &cleaner.metrics;
         let uptime = now.mono.saturating_sub(stats.started.mono);
-        let count = |is: fn(&&Partition<F>) -> bool| store.partitions.iter().filter(is).count();
+        let count = |is: fn(&&Partition<F>) -> bool| logs.partitions.iter().filter(is).count();
         let read_only = count(|p| p.log.is_read_only());
         let damaged = count(|p| p.health() == PartitionHealth::Damaged);
-        let deleted_files = store.removals.files.waiting();
-        let is_suspended = store.state_error().is_some();
-        let stored = store.partitions.iter().map(|p| p.log.bytes()).sum();
-        let free = store.fs.free_bytes(&store.settings.data_dir).unwrap_or(0);
-        let small = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
-        let whole = |n: u128| u64::try_from(n).unwrap_or(u64::MAX);
+        let deleted_files = logs.removals.files.waiting();
+        let is_suspended = logs.state_error().is_some();
+        let stored = logs.partitions.iter().map(|p| p.log.bytes()).sum();
+        let free = logs.fs.free_bytes(&logs.settings.data_dir).unwrap_or(0);
         let (queues, produced) = (self.groups.shares.counters, self.produced());
         let txn = self.transactions.metrics(now.wall_ms);
         Response::Stats(vec![
             ("uptime_ms", whole(uptime.as_millis())),
             ("connections", stats.connections),
-            ("topics", small(store.topics.len())),
-            ("partitions", u64::from(store.partitions.len())),
+            ("topics", small(logs.topics.len())),
+            ("partitions", u64::from(logs.partitions.len())),
             ("groups", small(group_count)),
-            ("records_in_total", stats.traffic.records_in),
-            ("bytes_in_total", stats.traffic.bytes_in),
-            ("records_out_total", stats.traffic.records_out),
-            ("bytes_out_total", stats.traffic.bytes_out),
+            ("records_in_total", logs.traffic.records_in),
+            ("bytes_in_total", logs.traffic.bytes_in),
+            ("records_out_total", logs.traffic.records_out),
+            ("bytes_out_total", logs.traffic.bytes_out),
             ("fsyncs_total", stats.fsyncs),
             ("fsync_max_us", whole(stats.fsync_max.as_micros())),
             ("errors_total", stats.errors),
-            ("corrupt_records_total", stats.corrupt_records),
+            ("corrupt_records_total", logs.corrupt_records),
             ("read_only_partitions", small(read_only)),
             ("disk_free_bytes", free),
-            ("retention_segments_total", stats.retired_segments),
-            ("retention_bytes_total", stats.retired_bytes),
+            ("retention_segments_total", deleted.segments),
+            ("retention_bytes_total", deleted.bytes),
             ("deleted_files_waiting", small(deleted_files)),
-            ("cleaner_is_running", u64::from(store.cleaner.is_running())),
-            ("cleaner_runs_total", stats.cleaner_runs),
-            ("cleaner_slices_total", stats.cleaner_slices),
-            ("cleaner_records_before_total", stats.cleaner_records_before),
-            ("cleaner_records_after_total", stats.cleaner_records_after),
-            ("cleaner_bytes_before_total", stats.cleaner_bytes_before),
-            ("cleaner_bytes_after_total", stats.cleaner_bytes_after),
-            ("uncleanable_partitions", small(store.cleaner.uncleanable())),
+            ("cleaner_is_running", u64::from(cleaner.is_running())),
+            ("cleaner_runs_total", rounds.runs),
+            ("cleaner_slices_total", rounds.slices),
+            ("cleaner_records_before_total", rounds.records_before),
+            ("cleaner_records_after_total", rounds.records_after),
+            ("cleaner_bytes_before_total", rounds.bytes_before),
+            ("cleaner_bytes_after_total", rounds.bytes_after),
+            ("uncleanable_partitions", small(cleaner.uncleanable())),
             ("ready", u64::from(is_ready)),
-            ("offline_topics", small(store.unserved.len())),
+            ("offline_topics", small(logs.unserved.len())),
             ("coordinators_suspended", u64::from(is_suspended)),
             ("transactional_ids", txn.ids),
             ("transactions_open", txn.open),
@@ -225,8 +205,16 @@ impl<F: Fs> Broker<F> {
             ("schema_id_conflicts", small(stats.schema_id_conflicts)),
             ("records_produced_total", produced.records_in),
             ("bytes_produced_total", produced.bytes_in),
-            ("last_backup_ms", store.last_backup_ms()),
-            ("last_check_ms", store.scrub.completed_ms()),
+            ("last_backup_ms", logs.last_backup_ms()),
+            ("last_check_ms", upkeep.scrub.completed_ms()),
         ])
     }
+}
+
+fn small(n: usize) -> u64 {
+    u64::try_from(n).unwrap_or(u64::MAX)
+}
+
+fn whole(n: u128) -> u64 {
+    u64::try_from(n).unwrap_or(u64::MAX)
 }

@@ -1,117 +1,141 @@
-//! The logs and everything that needs no group or transaction. Its methods are in `topics/`, `read/`, `write/` and `upkeep/`.
+//! The part of the broker that needs no group or transaction, and the parts that it consists of.
+//!
+//! Reading, upkeep and rollback each own their state. Their methods cannot reach the store: they
+//! take what else they use as arguments, mostly the [`Logs`]. Appends (`write/`), changes of topics
+//! (`topics/`) and startup involve most parts, so those are methods of [`Store`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
-use std::rc::Rc;
-use std::time::Duration;
 
-use super::Settings;
-use crate::api::{PartitionKey, RequestError, Response};
-use crate::broker::configs::{Defaults, Overrides};
-use crate::broker::partition::Partitions;
-use crate::broker::read::waiters::Waiters;
-use crate::broker::registry::{Topic, Topics};
-use crate::broker::stats::Stats;
-use crate::broker::topics::making::Making;
-use crate::broker::upkeep::compaction::Cleaner;
-use crate::broker::upkeep::deletions::Removals;
-use crate::broker::upkeep::retention::Retention;
-use crate::broker::write::admission::{Ownership, Space};
-use crate::broker::write::durability::Durability;
-use crate::broker::write::route::LastTarget;
+use super::logs::Logs;
+use super::logs::partition::Partitions;
+use super::read::Readers;
+use super::read::reader::Reader;
+use super::read::waiters::Parked;
+use super::rollback::RollbackState;
+use super::stats::Stats;
+use super::stored_settings::SettingsState;
+use super::time::Timekeeping;
+use super::topics::making::Making;
+use super::upkeep::Upkeep;
+use super::write::durability::Durability;
+use super::write::journal::Journaling;
+use super::write::route::LastTarget;
+use super::{Outcome, Resumed};
+use crate::api::{ConnectionId, Now, Request, RequestError, Response};
+use crate::broker::configs::Defaults;
 use crate::fs::Fs;
-use crate::storage::data_dir::DataDir;
-use crate::storage::{Log, LogContext};
 
-/// Topics, partitions, their durability, and the connections that wait for them. It never calls the coordinator.
+/// It never calls the coordinator.
 #[derive(Debug)]
 pub(super) struct Store<F: Fs> {
-    pub(super) fs: F,
-    pub(super) settings: Settings,
-    pub(super) context: Rc<LogContext<F>>,
-    /// The values of `--config`.
-    pub(super) defaults: Overrides,
-    /// What `defaults` was merged from.
-    pub(super) defaults_by_source: Defaults,
-    pub(super) topics: Topics,
-    /// Whether the built-in registry takes changes, so that a new `_schemas` belongs to it.
-    pub(super) reserves_schemas: bool,
-    /// Topics that are there and could not be opened, with the reason.
-    pub(super) unserved: BTreeMap<String, String>,
-    /// The target of the append before; cleared when a topic changes or is deleted.
+    pub(super) journal: Journaling<F>,
+    /// The target of the previous append; cleared when a topic changes or is deleted.
     pub(super) last: Option<LastTarget>,
-    pub(super) partitions: Partitions<F>,
-    /// The number of this turn of the loop.
-    pub(super) turn: u64,
-    /// Time of a client's last request, by the monotonic clock.
-    pub(super) last_heard: Duration,
-    pub(super) time: super::time::Timekeeping,
-    /// Which partitions are to be written and synced, and when.
-    pub(super) durability: Durability,
-    pub(super) journal: super::write::journal::Journaling<F>,
-    pub(super) waiters: Waiters,
-    pub(super) retention: Retention,
-    pub(super) scrub: super::upkeep::scrub::Scrub,
-    pub(super) reads: super::read::state::ReadState,
-    pub(super) cleaner: Cleaner<F>,
-    pub(super) backup: super::upkeep::backup::Backup,
-    /// Whether this is the first start on a backup, and it is not complete.
-    pub(super) is_restoring: bool,
-    pub(super) rollback: super::rollback::RollbackState,
-    pub(super) stored_settings: super::stored_settings::SettingsState,
-    pub(super) snapshots: super::upkeep::producers::SnapshotQueue,
-    pub(super) space: Space,
-    pub(super) write_failures: super::health::WriteFailures,
-    pub(super) ownership: Ownership,
-    /// Files on their way out.
-    pub(super) removals: Removals<F>,
-    /// Topics whose partitions are being made, and how many there were so far.
+
+    pub(super) readers: Readers,
+    pub(super) upkeep: Upkeep<F>,
+    pub(super) rollback: RollbackState,
+
+    /// Topics whose partitions are being created, and how many there were so far.
     pub(super) making: VecDeque<Making<F>>,
     pub(super) makings: u64,
-    /// Partitions that were made at once in this turn.
+    /// The partitions that were created without delay in this turn.
     pub(super) made_in_turn: u32,
-    /// Topics that got more partitions, with their numbers, until the coordinator has rebalanced their consumers.
+    /// Topics with new partitions, until the coordinator has rebalanced their consumers.
     pub(super) grown: Vec<(String, Range<u32>)>,
+    /// Whether the built-in registry takes changes, so that a new `_schemas` belongs to it.
+    pub(super) reserves_schemas: bool,
+
+    /// What [`Logs::defaults`] was merged from.
+    pub(super) defaults_by_source: Defaults,
+    pub(super) stored_settings: SettingsState,
+    /// Whether this is the first start on a backup, and it is not complete.
+    pub(super) is_restoring: bool,
+
+    /// The number of this turn of the loop.
+    pub(super) turn: u64,
+    pub(super) time: Timekeeping,
     pub(super) stats: Stats,
-    /// The last field, so that the lock is released when no task works in the directory any more.
-    pub(super) data_dir: DataDir<F>,
+    /// The last field, because it holds the lock of the data directory.
+    pub(super) logs: Logs<F>,
+}
+
+impl<F: Fs> Drop for Store<F> {
+    /// Dropping a task waits for it. Those of the logs end before those of the other parts.
+    fn drop(&mut self) {
+        self.logs.partitions = Partitions::new();
+        self.logs.durability = Durability::default();
+    }
 }
 
 impl<F: Fs> Store<F> {
-    /// An error as a response, counted.
+    /// Executes a request that needs no group or transaction.
+    pub(super) fn handle(
+        &mut self,
+        reader: Reader<'_>,
+        request: &Request<'_>,
+        now: Now,
+    ) -> Result<Outcome, RequestError> {
+        let connection = reader.connection;
+        let response = match *request {
+            Request::Partitions(name, n) => return self.add_partitions(connection, name, n, now),
+            Request::Sync => {
+                self.park_sync(connection);
+                return Ok(Outcome::Parked);
+            }
+            Request::Alter { topic, ref configs } => self.alter_topic(topic, configs, now),
+            Request::Trim(target, offset) => self.trim(target, offset, now),
+            Request::Topics => Ok(self.list_topics()),
+            Request::Describe(topic) => self.describe_topic(topic),
+            _ => return self.readers.handle(&mut self.logs, reader, request, now),
+        };
+        response.map(Outcome::Reply)
+    }
+
+    /// Continues a parked request. `is_over` says that its deadline has passed.
+    pub(super) fn resume_parked(
+        &mut self,
+        reader: Reader<'_>,
+        parked: Parked,
+        (is_over, now): (bool, Now),
+    ) -> Resumed {
+        let result = match parked {
+            Parked::Read(_) | Parked::Fetch(_) => {
+                let logs = &mut self.logs;
+                let resumed = self.readers.resume(logs, reader, parked, is_over, now);
+                return resumed.unwrap_or_else(|error| Resumed::Reply(self.refusal(error)));
+            }
+            Parked::Sync { round } if self.logs.durability.rounds.is_over(round) => {
+                self.logs.sync_result()
+            }
+            Parked::Made { number } if self.is_made(number) => Ok(()),
+            Parked::Sync { .. } | Parked::Made { .. } => return Resumed::Waiting,
+        };
+        self.readers.waiters.remove(reader.connection);
+        Resumed::Reply(result.map_or_else(|error| self.refusal(error), |()| Response::Done))
+    }
+
+    pub(super) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+        let resumed = self.readers.resume_tail(&mut self.logs, reader, now);
+        resumed.unwrap_or_else(|error| self.end_tail(reader.connection, error))
+    }
+
+    /// Ends a TAIL or CONSUME with an error.
+    pub(super) fn end_tail(&mut self, connection: ConnectionId, error: RequestError) -> Resumed {
+        self.readers.waiters.remove(connection);
+        Resumed::Ended(self.refusal(error))
+    }
+
+    /// Counts an error, and returns its response.
     pub(super) fn refusal(&mut self, error: RequestError) -> Response {
         self.stats.errors += 1;
         Response::Error(error.into())
     }
 
-    /// A result whose error is counted.
+    /// Counts the error of a result.
     pub(super) fn counted<T, E>(&mut self, result: Result<T, E>) -> Result<T, E> {
         self.stats.errors += u64::from(result.is_err());
         result
-    }
-
-    pub(super) fn log(&self, key: PartitionKey) -> Option<&Log<F>> {
-        Some(&self.partitions.get(key)?.log)
-    }
-
-    pub(super) fn topic_of(&self, key: PartitionKey) -> Option<&Topic> {
-        self.topics.get(self.partitions.get(key)?.topic)
-    }
-
-    /// Topic and number of a partition, for messages.
-    pub(super) fn place(&self, key: PartitionKey) -> (&str, u32) {
-        let partition = self.partitions.get(key);
-        let name = self
-            .topic_of(key)
-            .map_or("a deleted topic", |topic| &topic.name);
-        (name, partition.map_or(0, |partition| partition.number))
-    }
-
-    /// Counts records of a partition that readers are given.
-    pub(super) fn count_out(&mut self, key: PartitionKey, records: u64, bytes: u64) {
-        self.stats.traffic.add_out(records, bytes);
-        if let Some(partition) = self.partitions.get_mut(key) {
-            partition.traffic.add_out(records, bytes);
-        }
     }
 }

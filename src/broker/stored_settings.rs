@@ -1,8 +1,8 @@
 //! Stores the startup settings for backups, and keeps those of the original in force after a restore.
 //! A setting that a start omits keeps its data for a day.
 
-use super::configs::{Difference, InForce, Overrides, Startup, omitted_flag};
-use super::lowered_limits::LoweredLimits;
+use super::configs::{Difference, Startup, omitted_flag};
+use super::logs::Logs;
 use super::store::Store;
 use crate::api::Now;
 use crate::fs::Fs;
@@ -29,9 +29,6 @@ pub(super) struct SettingsState {
     differences: Vec<Difference>,
     on_disk: Option<StoredSettings>,
     omitted: Vec<Omitted>,
-    /// The broker's defaults with the omitted settings, if there are any.
-    deletion_defaults: Option<Overrides>,
-    pub(super) lowered: LoweredLimits,
 }
 
 impl SettingsState {
@@ -47,18 +44,18 @@ impl SettingsState {
     }
 
     /// Call it whenever the broker's defaults or the omitted settings change.
-    pub(super) fn update_deletion_defaults(&mut self, defaults: &Overrides) {
-        self.deletion_defaults = self
+    pub(super) fn update_deletion_defaults<F: Fs>(&self, logs: &mut Logs<F>) {
+        logs.deletion_defaults = self
             .has_omitted()
-            .then(|| defaults.clone().with_omitted(&self.omitted));
+            .then(|| logs.defaults.clone().with_omitted(&self.omitted));
     }
 }
 
 impl<F: Fs> Store<F> {
     /// Call it after [`Self::load_restored`], and before the logs are opened. Only a restored broker depends on the file.
     pub(super) fn load_settings(&mut self, now: Now) -> Result<(), String> {
-        let on_disk = match StoredSettings::read(&self.fs, &self.settings.data_dir) {
-            Err(error) if self.context.restored.borrow().is_some() => return Err(error),
+        let on_disk = match StoredSettings::read(&self.logs.fs, &self.logs.settings.data_dir) {
+            Err(error) if self.logs.context.restored.borrow().is_some() => return Err(error),
             read => read.unwrap_or_default(),
         };
         if self.is_restoring && on_disk.is_none() {
@@ -73,16 +70,19 @@ impl<F: Fs> Store<F> {
         };
         self.stored_settings.on_disk = on_disk;
         self.stored_settings.given = self.startup_in_force();
-        self.apply_inherited(self.is_restoring || self.first_day_left_ms(now) > 0, now);
+        self.apply_inherited(
+            self.is_restoring || self.logs.first_day_left_ms(now) > 0,
+            now,
+        );
         if let Some(stored) = &self.stored_settings.on_disk
             && self.stored_settings.purpose != Purpose::Import
         {
             let mut lowered = self.startup_in_force().lowered(stored);
             lowered.retain(|it| !self.defaults_by_source.is_set_at_runtime(it.name));
             self.stored_settings.omitted = self.startup_in_force().omitted(stored, now.wall_ms);
-            self.stored_settings.lowered = LoweredLimits::new(lowered, now);
+            self.upkeep.retention.set_lowered_limits(lowered, now);
             self.stored_settings
-                .update_deletion_defaults(&self.defaults);
+                .update_deletion_defaults(&mut self.logs);
             if let Some(warning) = self.omitted_settings_warning(now) {
                 log::warn!("{warning}");
             }
@@ -90,17 +90,9 @@ impl<F: Fs> Store<F> {
         Ok(())
     }
 
-    /// As [`Self::in_force`], with the omitted settings that still keep their data.
-    pub(super) fn in_force_for_deletion<'a>(&'a self, topic: Option<&'a Overrides>) -> InForce<'a> {
-        let defaults = self.stored_settings.deletion_defaults.as_ref();
-        InForce {
-            broker: defaults.unwrap_or(&self.defaults),
-            topic,
-        }
-    }
-
     fn delay_left_ms(&self, omitted: &Omitted, now: Now) -> i64 {
         let age_ms = self
+            .logs
             .context
             .age_ms(omitted.since_ms, now.wall_ms, RETENTION_HOLD_MS);
         RETENTION_HOLD_MS.saturating_sub(age_ms).max(0)
@@ -112,8 +104,8 @@ impl<F: Fs> Store<F> {
         kept.retain(|omitted| {
             let reason = match self.delay_left_ms(omitted, now) {
                 0 => "a day has passed",
-                _ if self.low_space().is_some() => "the disk is nearly full",
-                _ if self.exceeds_total() => "the topics exceed --retention-total-bytes",
+                _ if self.logs.low_space().is_some() => "the disk is nearly full",
+                _ if self.logs.exceeds_total() => "the topics exceed --retention-total-bytes",
                 _ => return true,
             };
             let flag = omitted_flag(omitted);
@@ -136,7 +128,7 @@ impl<F: Fs> Store<F> {
             .min()?;
         let minutes = left_ms.unsigned_abs().div_ceil(60_000);
         let flags: Vec<_> = omitted.map(omitted_flag).collect();
-        let or_total = match self.settings.retention_total_bytes {
+        let or_total = match self.logs.settings.retention_total_bytes {
             0 => "",
             _ => " or the topics exceed --retention-total-bytes",
         };
@@ -152,10 +144,12 @@ impl<F: Fs> Store<F> {
 
     /// Precedes each retention pass: ends the first day after a restore, and repeats a write that failed.
     pub(super) fn refresh_settings(&mut self, now: Now) {
-        self.apply_inherited(self.first_day_left_ms(now) > 0, now);
+        self.apply_inherited(self.logs.first_day_left_ms(now) > 0, now);
         self.expire_omitted(now);
-        self.forecast_lowered_limits(now);
-        if !self.ownership.is_refused()
+        self.upkeep
+            .retention
+            .forecast_lowered_limits(&mut self.logs, now);
+        if !self.logs.ownership.is_refused()
             && let Err(error) = self.store_settings()
         {
             log::debug!("{error}");
@@ -177,7 +171,7 @@ impl<F: Fs> Store<F> {
         let settings = match (&state.purpose, &state.on_disk) {
             (Purpose::Serve | Purpose::ServeWith(_), _) => StoredSettings {
                 configs: self.startup_in_force().pairs(),
-                syncs_always: self.settings.fsync == FsyncPolicy::Always,
+                syncs_always: self.logs.settings.fsync == FsyncPolicy::Always,
                 inherited,
                 listeners,
                 omitted: state.omitted.clone(),
@@ -190,7 +184,7 @@ impl<F: Fs> Store<F> {
             (Purpose::Import, None) => return Ok(()),
         };
         if state.on_disk.as_ref() != Some(&settings) {
-            self.data_dir.write_settings(&settings)?;
+            self.logs.data_dir.write_settings(&settings)?;
             self.stored_settings.on_disk = Some(settings);
         }
         Ok(())
@@ -199,7 +193,7 @@ impl<F: Fs> Store<F> {
     fn startup_in_force(&self) -> Startup {
         Startup {
             configs: self.defaults_by_source.startup.clone(),
-            total_bytes: self.settings.retention_total_bytes,
+            total_bytes: self.logs.settings.retention_total_bytes,
         }
     }
 
@@ -213,22 +207,19 @@ impl<F: Fs> Store<F> {
         if startup != self.startup_in_force() {
             // Partitions that are being created have the old defaults.
             self.complete_makings(now);
-            self.settings.retention_total_bytes = startup.total_bytes;
+            self.logs.settings.retention_total_bytes = startup.total_bytes;
             self.defaults_by_source.startup = startup.configs;
             self.apply_defaults(now);
         }
     }
 
-    pub(super) fn first_day_left_ms(&self, now: Now) -> i64 {
-        let age_ms = self
-            .context
-            .age_ms(self.restored_ms(), now.wall_ms, RETENTION_HOLD_MS);
-        RETENTION_HOLD_MS.saturating_sub(age_ms).max(0)
-    }
-
     /// Names the settings that are not in force because the original kept more.
     pub(super) fn restored_settings_warning(&self, now: Now) -> Option<String> {
-        let minutes = self.first_day_left_ms(now).unsigned_abs().div_ceil(60_000);
+        let minutes = self
+            .logs
+            .first_day_left_ms(now)
+            .unsigned_abs()
+            .div_ceil(60_000);
         let describe = |difference: &Difference| {
             let original = flag(difference.name, &difference.original);
             let own = flag(difference.name, &difference.own);

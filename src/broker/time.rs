@@ -23,8 +23,6 @@ pub(super) struct Timekeeping {
     /// The monotonic clock plus all absences, at the start.
     origin: Duration,
     store_due: Duration,
-    /// The monotonic clock at the start of this turn.
-    pub(super) turn_start: Duration,
     /// The length and the end of the last long absence.
     pub(super) last_absence: Option<(Duration, Duration)>,
 }
@@ -36,7 +34,6 @@ impl Timekeeping {
             absence,
             origin: mono + absence.paused + absence.suspended,
             store_due: clock.mono() + STORE_INTERVAL_MIN,
-            turn_start: clock.mono(),
             last_absence: None,
         }
     }
@@ -46,8 +43,12 @@ impl<F: Fs> Broker<F> {
     /// Call this before a turn's requests, which would take an absence for a step of the wall clock.
     #[inline]
     pub(crate) fn note_absence(&mut self, now: Now, absence: Absence) {
-        self.store.time.turn_start = now.mono;
-        self.store.context.turn_ms.set(now.wall_ms.cast_unsigned());
+        self.store.logs.turn_start = now.mono;
+        self.store
+            .logs
+            .context
+            .turn_ms
+            .set(now.wall_ms.cast_unsigned());
         if absence != self.store.time.absence {
             self.store.end_absence(now, absence);
         }
@@ -74,14 +75,16 @@ impl<F: Fs> Broker<F> {
             || self.transactions.next_deadline().is_some()
             || self
                 .store
+                .logs
                 .partitions
                 .iter()
                 .any(|partition| partition.log.producer_count() > 0);
         if is_needed
             && let Err(error) = self
                 .store
+                .logs
                 .context
-                .store_uptime(&self.store.settings.data_dir)
+                .store_uptime(&self.store.logs.settings.data_dir)
         {
             log::warn!("{error}; after a restart, idle groups and producers will expire later");
         }
@@ -101,8 +104,8 @@ impl<F: Fs> Store<F> {
 
     /// Lets the logs know the time, so that a step of the wall clock ages nothing.
     pub(super) fn note_time(&mut self, now: Now) {
-        if let Some(by_ms) = self.context.note_step(now) {
-            for partition in self.partitions.iter_mut() {
+        if let Some(by_ms) = self.logs.context.note_step(now) {
+            for partition in self.logs.partitions.iter_mut() {
                 partition.log.producer_state().follow_clock(by_ms);
             }
         }
@@ -126,10 +129,10 @@ impl<F: Fs> Store<F> {
                 );
             }
         }
-        self.context.note_absence(paused, suspended);
+        self.logs.context.note_absence(paused, suspended);
         self.note_time(now);
         if self.turn > 0 {
-            self.retention.advance(paused + suspended);
+            self.upkeep.retention.advance(paused + suspended);
         }
     }
 }

@@ -18,16 +18,16 @@ const FORGOTTEN_PER_FLUSH: usize = 1000;
 impl<F: Fs> Broker<F> {
     #[inline]
     pub(crate) fn wants_check_ahead(&self) -> bool {
-        !self.store.reads.checks_ahead.is_empty()
+        !self.store.readers.checks_ahead.is_empty()
     }
 
     /// Runs one slice. The loop calls it when no input or output is waiting.
     pub(crate) fn check_ahead(&mut self) {
-        self.store.check_ahead();
+        self.store.readers.check_ahead(&mut self.store.logs);
     }
 
     pub(crate) fn set_kafka_fetch_bytes_max(&mut self, bytes: u64) {
-        self.store.reads.kafka_fetch_bytes_max = bytes;
+        self.store.readers.kafka_fetch_bytes_max = bytes;
     }
 
     /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
@@ -77,7 +77,7 @@ impl<F: Fs> Broker<F> {
         if has_shares {
             self.coordinator().decide_shares(clock);
         }
-        if self.store.durability.rounds.is_wanted() {
+        if self.store.logs.durability.rounds.is_wanted() {
             self.store.sync_slice(clock);
         }
         self.coordinator().suspend_coordinators(clock);
@@ -86,18 +86,18 @@ impl<F: Fs> Broker<F> {
     /// The usual duration of a sync, if the disk is slow.
     #[inline]
     pub(crate) fn slow_sync_time(&self) -> Option<Duration> {
-        self.store.durability.sync_times.slow()
+        self.store.logs.durability.sync_times.slow()
     }
 
     #[cfg(test)]
     pub(crate) fn force_slow_syncs(&mut self, time: Duration) {
-        self.store.durability.sync_times.forced = Some(time);
+        self.store.logs.durability.sync_times.forced = Some(time);
     }
 
     /// Whether the next flush will probably wait for the disk.
     pub(crate) fn expects_sync(&mut self, now: Now) -> bool {
-        self.store.settings.fsync == FsyncPolicy::Always
-            && (!self.store.durability.dirty.is_empty()
+        self.store.logs.settings.fsync == FsyncPolicy::Always
+            && (!self.store.logs.durability.dirty.is_empty()
                 || self.has_deferred() && !self.is_syncing_deferred()
                 || self.groups.committed.has_writes()
                 || !self.groups.classic.changes.0.is_empty()
@@ -112,51 +112,52 @@ impl<F: Fs> Broker<F> {
 
     /// The following appends come from bulk connections.
     pub(crate) fn begin_bulk_input(&mut self) {
-        self.store.durability.deferred.is_bulk_input =
-            self.store.settings.fsync == FsyncPolicy::Always;
+        self.store.logs.durability.deferred.is_bulk_input =
+            self.store.logs.settings.fsync == FsyncPolicy::Always;
     }
 
     /// Writes those appends. Their flush is in the next turn, when the directory may have another owner.
     pub(crate) fn end_bulk_input(&mut self) {
-        self.store.durability.deferred.is_bulk_input = false;
+        self.store.logs.durability.deferred.is_bulk_input = false;
         self.store.write_unflushed();
     }
 
     /// Whether bulk appends are undecided. Their requests must not be polled then, and [`Broker::tick`] must wait.
     #[inline]
     pub(crate) fn has_deferred(&self) -> bool {
-        !self.store.durability.deferred.keys.is_empty()
+        !self.store.logs.durability.deferred.keys.is_empty()
     }
 
     /// Whether bulk appends are being synced in the background.
     #[inline]
     pub(crate) fn is_syncing_deferred(&self) -> bool {
-        self.store.durability.deferred.is_syncing()
+        self.store.logs.durability.deferred.is_syncing()
     }
 
     /// Waits up to `timeout` for a background sync of bulk appends to end.
     pub(crate) fn wait_for_deferred_sync(&mut self, timeout: Duration) {
-        self.store.durability.deferred.wait_for_sync(timeout);
+        self.store.logs.durability.deferred.wait_for_sync(timeout);
     }
 
     #[cfg(test)]
     pub(crate) fn defer_small_appends(&mut self) {
-        self.store.durability.deferred.takes_small = true;
+        self.store.logs.durability.deferred.takes_small = true;
     }
 
     /// Forgets the verdicts of this turn, and notices a backup: appends change the files, but need no tick.
     pub fn end_turn(&mut self) {
         if !self.has_deferred() {
-            self.store.backup_slice(self.store.last_heard);
+            self.store.backup_slice(self.store.logs.last_heard);
         }
-        self.store.watch_total();
-        self.store.watch_room();
+        let (upkeep, logs) = (&mut self.store.upkeep, &mut self.store.logs);
+        upkeep.retention.watch_total(logs, &upkeep.backup);
+        upkeep.retention.watch_room(logs, &upkeep.backup);
         self.store.turn += 1;
         self.store.made_in_turn = 0;
-        self.store.partitions.end_turn();
-        self.store.waiters.end_turn();
+        self.store.logs.partitions.end_turn();
+        self.store.readers.waiters.end_turn();
         for connection in self.groups.take_opening() {
-            self.store.waiters.wake_one(connection);
+            self.store.readers.waiters.wake_one(connection);
         }
     }
 
@@ -173,7 +174,7 @@ impl<F: Fs> Broker<F> {
             self.coordinator().expire_members(now);
         }
         self.note_member_events(now.mono);
-        let connection = self.store.waiters.next_ready(now.mono)?;
+        let connection = self.store.readers.waiters.next_ready(now.mono)?;
         if self.groups.has_members() {
             self.coordinator().check_deadline(connection, now);
         }
@@ -183,7 +184,7 @@ impl<F: Fs> Broker<F> {
     /// Takes one of the deleted files that queued responses may still keep open.
     #[inline]
     pub(crate) fn next_recalled_file(&mut self) -> Option<Weak<F::File>> {
-        self.store.removals.files.in_use.pop()
+        self.store.logs.removals.files.in_use.pop()
     }
 
     /// Passes the answers to joins and syncs to the sessions that wait for them.
@@ -193,12 +194,12 @@ impl<F: Fs> Broker<F> {
             return;
         }
         for (connection, answer) in self.coordinator().take_member_answers() {
-            self.store.waiters.answer_member(connection, answer);
+            self.store.readers.waiters.answer_member(connection, answer);
         }
     }
 
     pub(super) fn resume_reader(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
-        let Some(waiter) = self.store.waiters.get_mut(reader.connection) else {
+        let Some(waiter) = self.store.readers.waiters.get_mut(reader.connection) else {
             return Resumed::Waiting;
         };
         let is_over = waiter.deadline.is_some_and(|deadline| deadline <= now.mono);
@@ -213,7 +214,7 @@ impl<F: Fs> Broker<F> {
             (Wait::Tail(_), None) => self.store.resume_tail(reader, now),
             (Wait::Consume(_), None) => self.coordinator().resume_consumer(reader, now),
             (Wait::Parked(_), Some(error)) => {
-                self.store.waiters.remove(reader.connection);
+                self.store.readers.waiters.remove(reader.connection);
                 Resumed::Reply(self.store.refusal(error))
             }
             (&Wait::Parked(parked), None) => {
@@ -233,12 +234,12 @@ impl<F: Fs> Broker<F> {
     /// One bounded slice of background work: syncs that are due, checkpoints, sealed segments to sync, files to shorten and unlink.
     pub fn tick(&mut self, clock: &dyn Clock) {
         let started = self.store.read_clock(clock).mono;
-        if self.store.check_owner(clock.now()).is_err() {
+        if self.store.logs.check_owner(clock.now()).is_err() {
             // Whoever has the directory now sees to it.
             return;
         }
         self.store.sync_due(started, clock);
-        if self.store.state_error().is_none()
+        if self.store.logs.state_error().is_none()
             && self.groups.expiry_due().is_some_and(|due| due <= started)
         {
             self.coordinator().expire_groups(clock.now());
@@ -255,10 +256,11 @@ impl<F: Fs> Broker<F> {
     #[inline]
     pub fn next_deadline(&self) -> Option<Duration> {
         let store = &self.store;
-        if store.ownership.is_refused() {
+        let (logs, upkeep) = (&store.logs, &store.upkeep);
+        if logs.ownership.is_refused() {
             let is_urgent = self.groups.is_urgent() || self.groups.classic.has_answers();
             let times = [
-                store.waiters.next_deadline(),
+                store.readers.waiters.next_deadline(),
                 self.groups.membership_deadline(),
             ];
             let urgent = is_urgent.then_some(Duration::ZERO);
@@ -266,27 +268,29 @@ impl<F: Fs> Broker<F> {
         }
         let is_urgent = self.groups.is_urgent()
             || !store.making.is_empty()
-            || store.context.has_new_damage.get()
+            || logs.context.has_new_damage.get()
             || self.history.is_sampling()
             || self.groups.classic.has_answers();
-        let paused = store.backup.paused_until();
+        let paused = upkeep.backup.paused_until();
         earliest(&[
             is_urgent.then_some(Duration::ZERO),
-            store.durability.next_deadline(),
-            store.has_too_many_producers().then_some(Duration::ZERO),
-            store
-                .context
+            logs.durability.next_deadline(),
+            logs.has_too_many_producers().then_some(Duration::ZERO),
+            logs.context
                 .has_damaged_txn_index
                 .get()
                 .then_some(Duration::ZERO),
-            store.scrub.due,
-            store.backup.next_deadline(),
-            store.snapshots.next_deadline(),
-            store.removals.next_deadline(),
-            store.waiters.next_deadline(),
-            paused.or(Some(store.retention.next_deadline())),
-            paused.or(store.is_room_check_due().then_some(Duration::ZERO)),
-            paused.or(store.cleaner.next_deadline()),
+            upkeep.scrub.due,
+            upkeep.backup.next_deadline(),
+            upkeep.snapshots.next_deadline(),
+            logs.removals.next_deadline(),
+            store.readers.waiters.next_deadline(),
+            paused.or(Some(upkeep.retention.next_deadline())),
+            paused.or(upkeep
+                .retention
+                .is_room_check_due(logs)
+                .then_some(Duration::ZERO)),
+            paused.or(upkeep.cleaner.next_deadline()),
             self.state_deadline(),
             self.observations.next_deadline(),
             self.groups.membership_deadline(),
@@ -338,7 +342,7 @@ impl<F: Fs> Broker<F> {
     /// it.
     #[must_use]
     pub fn has_notice(&self, connection: ConnectionId) -> bool {
-        let waiter = self.store.waiters.get(connection);
+        let waiter = self.store.readers.waiters.get(connection);
         let ends = waiter.is_some_and(|waiter| {
             matches!(waiter.wait, Wait::Consume(_)) && waiter.ended.is_some()
         });
@@ -349,31 +353,31 @@ impl<F: Fs> Broker<F> {
     #[inline]
     pub(super) fn is_topic_busy(&self, topic: &[u8]) -> bool {
         (self.store.has_file_work(topic) || self.groups.committed.forgotten.is_deleting(topic))
-            && !self.store.ownership.is_refused()
+            && !self.store.logs.ownership.is_refused()
     }
 
     /// Lets the simulation know when locks may have ended.
     #[cfg(test)]
     pub(crate) fn is_suspended(&self) -> bool {
-        self.store.state_error().is_some()
+        self.store.logs.state_error().is_some()
     }
 
     /// What is still out of service after a disk fault.
     #[cfg(test)]
     pub(crate) fn outage(&mut self, now: Now) -> Option<String> {
-        let health = self.store.check_health(now).err();
+        let health = self.store.logs.check_health(now).err();
         let store = &self.store;
-        let mut logs = store.partitions.iter().map(|partition| &partition.log);
+        let mut logs = store.logs.partitions.iter().map(|partition| &partition.log);
         let error = logs
             .find(|log| log.is_read_only())
             .map(|log| format!("{}", log.refusal()));
-        let state = store.state_error().map(|error| format!("{error:?}"));
-        let unserved = store.unserved.values().next().cloned();
+        let state = store.logs.state_error().map(|error| format!("{error:?}"));
+        let unserved = store.logs.unserved.values().next().cloned();
         let journal = store
             .journal
             .is_kept()
             .then(|| "the journal is kept".to_owned());
-        let failed = store.durability.failed.iter();
+        let failed = store.logs.durability.failed.iter();
         let mut failed = failed.filter(|error| error.code == crate::api::ErrorCode::DiskFull);
         let failed = failed.next().map(|error| format!("SYNC fails: {error}"));
         error
@@ -391,13 +395,13 @@ impl<F: Fs> Broker<F> {
 
     #[cfg(test)]
     pub(crate) fn set_replay_turn_bytes(&mut self, bytes: usize) {
-        self.store.reads.replay_turn_bytes = bytes;
+        self.store.readers.replay_turn_bytes = bytes;
     }
 
     /// Whether a fetch continues its checks in the next turn.
     #[cfg(test)]
     pub(crate) fn has_parked_replay(&self) -> bool {
-        self.store.waiters.has_yielded()
+        self.store.readers.waiters.has_yielded()
     }
 
     #[cfg(test)]

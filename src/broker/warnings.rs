@@ -20,7 +20,7 @@ impl<F: Fs> Broker<F> {
             ("directory_mode", self.directory_mode_warning()),
             (
                 "disk_space",
-                self.store.disk_space_warning(|| self.read_offsets()),
+                self.store.logs.disk_space_warning(|| self.read_offsets()),
             ),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("faults", self.faults.warning(now.mono)),
@@ -28,33 +28,50 @@ impl<F: Fs> Broker<F> {
             ("listener_stricter", self.security.listener_warning.clone()),
             ("offsets_damaged", self.store.damaged_offsets_warning()),
             ("omitted_settings", self.store.omitted_settings_warning(now)),
-            ("records_cut", self.store.context.cut_records_warning()),
-            ("backup", self.store.backup_warning(now)),
+            ("records_cut", self.store.logs.context.cut_records_warning()),
+            ("backup", self.store.logs.backup_warning(now)),
             (
                 "restored_settings",
                 self.store.restored_settings_warning(now),
             ),
             ("restored", self.store.restored_warning(now)),
-            (RESTORED_CLIENTS, self.store.restored_clients_warning(now)),
-            ("retention_lowered", self.store.lowered_limits_warning(now)),
-            ("retention_total", self.store.total_limit_warning()),
-            ("retention_total_room", self.store.oversized_total_warning()),
+            (
+                RESTORED_CLIENTS,
+                self.store
+                    .rollback
+                    .restored_clients_warning(&self.store.logs, now),
+            ),
+            (
+                "retention_lowered",
+                self.store.upkeep.retention.lowered_limits_warning(now),
+            ),
+            (
+                "retention_total",
+                self.store
+                    .upkeep
+                    .retention
+                    .total_limit_warning(&self.store.logs),
+            ),
+            (
+                "retention_total_room",
+                self.store.logs.oversized_total_warning(),
+            ),
             (
                 "retention_permanent",
-                self.store.permanent_topics_warning(now),
+                self.store.logs.permanent_topics_warning(now),
             ),
             ("retention_hold", self.store.retention_hold_warning(now)),
             (
                 "retention_old_timestamps",
-                self.store.old_timestamps_warning(now),
+                self.store.logs.old_timestamps_warning(now),
             ),
             (
                 "retention_active_segment",
-                self.store.active_segment_warning(now),
+                self.store.logs.active_segment_warning(now),
             ),
             ("retention_queue", self.queue_retention_warning(now)),
             ("retention_group", self.group_retention_warning()),
-            ("schema_topic", self.store.schemas_topic_warning()),
+            ("schema_topic", self.store.logs.schemas_topic_warning()),
             ("schema_encoding", self.store.stats.schema_warning.clone()),
             (
                 "schema_message_indexes",
@@ -64,7 +81,7 @@ impl<F: Fs> Broker<F> {
                 "schema_global_context",
                 self.store.stats.schema_global_warning.clone(),
             ),
-            ("started_empty", self.store.empty_start_warning(now)),
+            ("started_empty", self.store.logs.empty_start_warning(now)),
             ("volume_unused", self.store.stats.volume_warning.clone()),
         ]
     }

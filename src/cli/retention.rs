@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use crate::api::counted;
 use crate::broker::configs::{Defaults, InForce, Overrides};
-use crate::broker::disk_space::is_low_space;
+use crate::broker::is_low_space;
 use crate::broker::{KEEPS_ALL, is_internal};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{RETENTION_TOTAL_BYTES, parse_config};

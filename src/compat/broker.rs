@@ -43,10 +43,12 @@ macro_rules! forward {
 
 forward! {
     self: &mut Self => self.store;
-    fn timestamp_at(target: Target<'_>, offset: i64) -> Option<i64>;
-    fn skip_tail(connection: ConnectionId, partition: u32, next_offset: i64, payload_bytes: u64);
     fallible largest_timestamp(target: Target<'_>) -> Option<i64>;
-    fallible await_records(connection: ConnectionId, topic: &[u8], partitions: impl Iterator<Item = u32>, until: Duration) -> ();
+}
+
+forward! {
+    self: &mut Self => self.store.logs;
+    fn timestamp_at(target: Target<'_>, offset: i64) -> Option<i64>;
     fallible index_rows(target: Target<'_>, segment: i64, max: u64) -> IndexRows;
     fallible index_probes(target: Target<'_>, segment: i64, offset: i64) -> Vec<IndexRow>;
     fallible time_row(target: Target<'_>, segment: i64, timestamp: i64) -> Option<(u64, u64)>;
@@ -75,11 +77,15 @@ forward! {
     fn verdict(run: &Run) -> &Verdict;
     fallible new_producer_id() -> i64;
     fallible check_commits() -> ();
-    fallible partition_overview(target: Target<'_>) -> PartitionOverview;
     fallible deletes_old(target: Target<'_>) -> bool;
     fallible check_create(name: &[u8], partitions: Option<u32>, configs: &[(&str, &str)]) -> ();
     fallible check_partitions(name: &[u8], count: u32) -> ();
     fallible check_alter(name: &[u8], configs: &[(&str, &str)]) -> ();
+}
+
+forward! {
+    self: &Self => self.store.logs;
+    fallible partition_overview(target: Target<'_>) -> PartitionOverview;
 }
 
 forward! {
@@ -121,6 +127,28 @@ impl<F: Fs> Broker<F> {
         self.resume_reader(Reader::new(connection), now)
     }
 
+    pub fn skip_tail(
+        &mut self,
+        connection: ConnectionId,
+        partition: u32,
+        next_offset: i64,
+        payload_bytes: u64,
+    ) {
+        let (readers, logs) = (&mut self.store.readers, &mut self.store.logs);
+        readers.skip_tail(logs, connection, partition, next_offset, payload_bytes);
+    }
+
+    pub fn await_records(
+        &mut self,
+        connection: ConnectionId,
+        topic: &[u8],
+        partitions: impl Iterator<Item = u32>,
+        until: Duration,
+    ) -> Result<(), ApiError> {
+        let (readers, logs) = (&mut self.store.readers, &self.store.logs);
+        Ok(readers.await_records(logs, connection, topic, partitions, until)?)
+    }
+
     pub fn append_many<'p>(
         &mut self,
         target: Target<'_>,
@@ -149,7 +177,7 @@ impl<F: Fs> Broker<F> {
     }
 
     pub fn take_unpacked_bytes(&mut self) -> usize {
-        self.store.context.end_request()
+        self.store.logs.context.end_request()
     }
 
     pub fn fetch_batches(
@@ -159,7 +187,7 @@ impl<F: Fs> Broker<F> {
         size: FetchSize,
         now: Now,
     ) -> Option<Fetched> {
-        self.store.waiters.fetches.close(connection);
+        self.store.readers.waiters.fetches.close(connection);
         let options = FetchOptions {
             size,
             isolation: Isolation::Uncommitted,
@@ -169,18 +197,27 @@ impl<F: Fs> Broker<F> {
         };
         let changes = parts.into_iter().map(Some).enumerate().collect();
         let reader = Reader::new(connection);
-        Some(without_slots(
-            self.store.start_fetch(reader, changes, options, now)?,
-        ))
+        Some(without_slots(self.store.readers.start_fetch(
+            &mut self.store.logs,
+            reader,
+            changes,
+            options,
+            now,
+        )?))
     }
 
     pub fn resume_fetch(&mut self, connection: ConnectionId, now: Now) -> Option<Fetched> {
-        let results = self.store.poll_fetch(Reader::new(connection), now);
+        let results =
+            self.store
+                .readers
+                .poll_fetch(&mut self.store.logs, Reader::new(connection), now);
         results.map(without_slots)
     }
 
     pub fn tail_position(&mut self, connection: ConnectionId) -> Option<(PartitionKey, u32, i64)> {
-        self.store.next_of_tail(Reader::new(connection))
+        self.store
+            .readers
+            .next_of_tail(&self.store.logs, Reader::new(connection))
     }
 
     pub fn resolve(
@@ -190,7 +227,9 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<i64, ApiError> {
         let store = &mut self.store;
-        Ok(store.resolve_isolated(Isolation::Committed, target, spec, now)?)
+        Ok(store
+            .logs
+            .resolve_isolated(Isolation::Committed, target, spec, now)?)
     }
 
     pub fn browse(
@@ -200,23 +239,26 @@ impl<F: Fs> Broker<F> {
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, ApiError> {
         let reader = Reader::new(ConnectionId(0));
-        Ok(self.store.browse_as(reader, target, stretch, is_wanted)?)
+        Ok(self
+            .store
+            .logs
+            .browse_as(reader, target, stretch, is_wanted)?)
     }
 
     pub fn topics_by_uuid(&self) -> HashMap<TopicUuid, &str> {
-        let topics = self.store.topics.iter();
+        let topics = self.store.logs.topics.iter();
         topics.map(|topic| (topic.uuid, &*topic.name)).collect()
     }
 
     pub fn delete_offset(&mut self, group: &str, target: Target<'_>) -> Result<(), ApiError> {
-        let (key, _) = self.store.find_partition(target)?;
-        let (group, (topic, partition)) = (group.as_bytes(), self.store.place(key));
+        let (key, _) = self.store.logs.find_partition(target)?;
+        let (group, (topic, partition)) = (group.as_bytes(), self.store.logs.place(key));
         let place = Place {
             group,
             topic,
             partition,
         };
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         self.groups.committed.forget(place);
         self.transactions.drop_offsets(|staged| staged == place);
         Ok(())

@@ -2,13 +2,16 @@
 
 use super::Identity;
 use crate::api::{FetchPart, Now, PartitionKey, Target, quoted};
+use crate::broker::logs::Logs;
+use crate::broker::rollback::RollbackState;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::rollback::ClientRole;
 
 /// Changes only the state of `broker/rollback`, and reads the offsets of the logs.
 pub(super) struct AfterRollback<'a, F: Fs> {
-    store: &'a mut Store<F>,
+    rollback: &'a mut RollbackState,
+    logs: &'a Logs<F>,
     identity: &'a Identity,
     now: Now,
 }
@@ -16,9 +19,10 @@ pub(super) struct AfterRollback<'a, F: Fs> {
 impl<'a, F: Fs> AfterRollback<'a, F> {
     #[inline]
     pub(super) fn new(store: &'a mut Store<F>, identity: &'a Identity, now: Now) -> Option<Self> {
-        store.recent_rollback()?;
+        store.rollback.recent_rollback(&store.logs)?;
         Some(Self {
-            store,
+            rollback: &mut store.rollback,
+            logs: &store.logs,
             identity,
             now,
         })
@@ -26,51 +30,51 @@ impl<'a, F: Fs> AfterRollback<'a, F> {
 
     /// The caller was a member of a group that has none now.
     pub(super) fn note_evicted(&mut self, group: &str) {
-        let evicted = self.store.evicted_group(group);
+        let evicted = self.rollback.evicted_group(group);
         if evicted.is_none_or(|it| !it.has_rejoined) {
-            self.store.note_survivor(self.now);
+            self.rollback.note_survivor(self.now);
         }
         let member = (self.identity.client_key(), self.identity.connection);
-        self.store.note_eviction(group, Some(member), self.now);
+        self.rollback.note_eviction(group, Some(member), self.now);
     }
 
     /// Whether to refuse the producer's commit of offsets that may be positions in lost records.
     pub(super) fn refuse_producer(&mut self, id: &str, group: &str, subscribes: bool) -> bool {
         let application = self.identity.application_key(group);
-        self.store.refuse_producer(id, application, subscribes)
+        self.rollback.refuse_producer(self.logs, id, application, subscribes)
     }
 
     /// A group without a committed offset has been allowed to start at `offset`.
     pub(super) fn report_skip(&mut self, group: &str, key: PartitionKey, offset: i64) {
-        self.store.report_skip(group, key, offset);
+        self.rollback.report_skip(self.logs, group, key, offset);
     }
 
     /// The caller has fetched the offsets of a group. `has_offsets` if it found all of them.
     pub(super) fn note_offset_fetch(&mut self, group: &str, is_member: bool, has_offsets: bool) {
-        self.store.note_positioned(self.identity.client_key());
+        self.rollback.note_positioned(self.identity.client_key());
         // Without an offset to return to, a consumer keeps its position until it rejoins.
         if is_member || has_offsets {
             let application = self.identity.application_key(group);
-            self.store.admit_producers(application);
+            self.rollback.admit_producers(application);
         }
         if is_member {
-            self.store.note_rejoin(group, self.now);
+            self.rollback.note_rejoin(self.logs, group, self.now);
         }
     }
 
     /// The caller is a member that has found no committed offset in these partitions.
     pub(super) fn expect_lookups(&mut self, group: &str, partitions: &[(&str, u32)]) {
         let (client, now) = (self.identity.client_key(), self.now);
-        self.store.expect_lookups(group, client, partitions, now);
+        self.rollback.expect_lookups(self.logs, group, client, partitions, now);
     }
 
     pub(super) fn note_offset_lookup(&mut self, target: Target<'_>, end: Option<i64>) {
         let client = self.identity.client_key();
-        self.store.note_positioned(client);
+        self.rollback.note_positioned(client);
         if let Some(end) = end
-            && let Ok((key, _)) = self.store.find_partition(target)
+            && let Ok((key, _)) = self.logs.find_partition(target)
         {
-            self.store.note_end_lookup(client, key, end);
+            self.rollback.note_end_lookup(self.logs, client, key, end);
         }
     }
 
@@ -81,8 +85,8 @@ impl<'a, F: Fs> AfterRollback<'a, F> {
         client_id: &str,
     ) {
         let client = self.identity.client_key();
-        let is_ahead = parts.any(|part| self.store.is_fetch_ahead(client, part));
-        self.store.note_positioned(client);
+        let is_ahead = parts.any(|part| self.rollback.is_fetch_ahead(self.logs, client, part));
+        self.rollback.note_positioned(client);
         if is_ahead {
             self.note_ahead(ClientRole::Consumer, client_id);
         }
@@ -93,10 +97,10 @@ impl<'a, F: Fs> AfterRollback<'a, F> {
     pub(super) fn note_ahead(&mut self, role: ClientRole, id: &str) {
         let id = if id.is_empty() { "a client" } else { id };
         let name = format!("{} at {}", quoted(id.as_bytes()), self.identity.host());
-        self.store.note_client_ahead(role, name);
+        self.rollback.note_client_ahead(role, name);
         // A consumer may only have chosen an offset of its own.
         if role != ClientRole::Consumer {
-            self.store.note_survivor(self.now);
+            self.rollback.note_survivor(self.now);
         }
     }
 }

@@ -134,18 +134,19 @@ impl<F: Fs> Caller<'_, F> {
 
     fn values_changed_by(&self, request: &Request<'_>) -> Values {
         let store = &self.general().store;
-        let values = match *request {
-            Request::Alter { topic, .. } => store
-                .topics
-                .named(topic)
-                .map(|topic| values_of(store.defaults_by_source.describe_topic(&topic.overrides))),
-            Request::Trim(target, _) => store
-                .find_partition(target)
-                .ok()
-                .and_then(|(key, _)| store.log(key))
-                .map(|log| vec![("earliest", log.log_start_offset().to_string())]),
-            _ => None,
-        };
+        let values =
+            match *request {
+                Request::Alter { topic, .. } => store.logs.topics.named(topic).map(|topic| {
+                    values_of(store.defaults_by_source.describe_topic(&topic.overrides))
+                }),
+                Request::Trim(target, _) => store
+                    .logs
+                    .find_partition(target)
+                    .ok()
+                    .and_then(|(key, _)| store.logs.log(key))
+                    .map(|log| vec![("earliest", log.log_start_offset().to_string())]),
+                _ => None,
+            };
         values.unwrap_or_default()
     }
 

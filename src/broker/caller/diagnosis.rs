@@ -209,7 +209,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Option<OldestSegment> {
         let now_ms = self.now().wall_ms;
         let store = &mut self.authorize(Describe, Topic(target.topic)).ok()?.store;
-        let own = store.ask_log(target, |log| log.oldest_segment(now_ms));
+        let own = store.logs.ask_log(target, |log| log.oldest_segment(now_ms));
         let both = other.into_iter().chain(own.ok().flatten());
         both.min_by_key(|segment| segment.since_ms)
     }
@@ -219,7 +219,7 @@ impl<F: Fs> Caller<'_, F> {
         let name = topic.as_bytes();
         let oldest = oldest.filter(|_| self.may(DescribeConfigs, Topic(name)))?;
         let store = &self.if_visible(Topic(name))?.store;
-        Some(store.describe_lifetime(store.topics.named(name)?, &oldest, self.now()))
+        Some(store.describe_lifetime(store.logs.topics.named(name)?, &oldest, self.now()))
     }
 
     /// It also explains a group that does not exist because its consumers are refused.
@@ -242,7 +242,11 @@ impl<F: Fs> Caller<'_, F> {
     /// The offsets after the last stable offset of a partition; 0 if it is hidden.
     pub(crate) fn held_back(&self, topic: &str, partition: u32) -> u64 {
         let broker = self.if_visible(Topic(topic.as_bytes()));
-        let log = broker.and_then(|all| all.store.log(all.store.partition_key(topic, partition)?));
+        let log = broker.and_then(|all| {
+            all.store
+                .logs
+                .log(all.store.logs.partition_key(topic, partition)?)
+        });
         log.map_or(0, |log| {
             log.high_watermark().abs_diff(log.last_stable_offset())
         })

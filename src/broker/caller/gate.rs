@@ -22,7 +22,7 @@ use crate::broker::faults::Delay;
 use crate::broker::groups::Groups;
 use crate::broker::read::reader::{Reader, ResponseMemory};
 use crate::broker::refusals::Refusals;
-use crate::broker::registry::Topics;
+use crate::broker::logs::registry::Topics;
 use crate::broker::security::logins::Logins;
 use crate::broker::security::passwords::Passwords;
 use crate::broker::stats::Stats;
@@ -57,7 +57,7 @@ impl<F: Fs> Gate<'_, F> {
 
     /// The number of partitions that were appended to since the last flush.
     pub(crate) fn unflushed_partitions(&self) -> usize {
-        self.broker.store.durability.dirty.len()
+        self.broker.store.logs.durability.dirty.len()
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -162,6 +162,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.authorize(operation, resource)?;
         broker
             .store
+            .logs
             .check_owner(now)
             .inspect_err(|_| broker.add_errors(1))?;
         Ok(broker)
@@ -270,7 +271,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Includes hidden topics, which the operation must not reveal.
     pub(super) fn all_topics(&self) -> &Topics {
-        &self.broker.store.topics
+        &self.broker.store.logs.topics
     }
 
     /// Includes hidden groups, which the operation must not reveal.
@@ -294,7 +295,7 @@ impl<F: Fs> Caller<'_, F> {
 impl<F: Fs> Caller<'_, F> {
     /// Fails with the reason while storage refuses appends. It needs no login either.
     pub(crate) fn check_health(&mut self) -> Result<(), String> {
-        self.broker.store.check_health(self.now)
+        self.broker.store.logs.check_health(self.now)
     }
 
     /// Executes a request that names no resource. An ACK needs a running CONSUME, which was
@@ -321,6 +322,6 @@ impl<F: Fs> Caller<'_, F> {
         self.check_admitted()?;
         let stretch = crate::api::Stretch::new(offsets, u64::MAX, READ_BYTES);
         let (reader, store) = (Reader::new(self.connection()), &mut self.broker.store);
-        store.browse_uncounted(reader, TARGET, stretch, |_| true)
+        store.logs.browse_uncounted(reader, TARGET, stretch, |_| true)
     }
 }

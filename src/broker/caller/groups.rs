@@ -393,7 +393,7 @@ impl<F: Fs> Caller<'_, F> {
         for topic in request.topics.unwrap_or_default() {
             self.check(Describe, Topic(topic.as_bytes()))?;
         }
-        let (groups, topics) = (&broker.groups.heartbeat, &broker.store.topics);
+        let (groups, topics) = (&broker.groups.heartbeat, &broker.store.logs.topics);
         let mut hidden = BTreeSet::new();
         let viewer = self.viewer();
         if groups.may_match_regex(&request, topics, viewer) {
@@ -437,7 +437,7 @@ impl<F: Fs> Caller<'_, F> {
         // The group itself notices a deleted topic only at the next heartbeat.
         for member in &mut details.members {
             for partitions in [&mut member.assignment, &mut member.target] {
-                partitions.retain(|&(id, _)| broker.store.topics.find_uuid(id).is_some());
+                partitions.retain(|&(id, _)| broker.store.logs.topics.find_uuid(id).is_some());
             }
         }
         if !details.topics.values().all(|topic| self.sees_topic(topic)) {

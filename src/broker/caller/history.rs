@@ -26,8 +26,8 @@ impl<F: Fs> Caller<'_, F> {
     /// When the newest record that a topic still has was appended.
     pub(crate) fn last_write_ms(&self, topic: &str) -> Option<i64> {
         let store = &self.if_visible(Topic(topic.as_bytes()))?.store;
-        let keys = store.partition_keys(topic).iter();
-        keys.filter_map(|key| store.log(*key)?.last_write_ms())
+        let keys = store.logs.partition_keys(topic).iter();
+        keys.filter_map(|key| store.logs.log(*key)?.last_write_ms())
             .max()
     }
 }

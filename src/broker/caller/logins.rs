@@ -184,6 +184,7 @@ impl<F: Fs> Caller<'_, F> {
                 password,
                 self.general()
                     .store
+                    .logs
                     .data_dir
                     .owner_mark()
                     .trim_end()

@@ -40,14 +40,14 @@ impl<'a, F: Fs> OwnConnection<'a, F> {
     /// Parks the connection, to be resumed as soon as a turn has work budget left. [`Self::stop`]
     /// ends the wait.
     pub(crate) fn wake_self(self) {
-        let waiters = &mut self.broker.store.waiters;
+        let waiters = &mut self.broker.store.readers.waiters;
         waiters.park(self.id, Wait::News(Vec::new()), None);
         waiters.wake_one(self.id);
     }
 
     /// Completes a waiting fetch in this turn, which checks its permissions again.
     pub(crate) fn expire_wait(self) {
-        let waiters = &mut self.broker.store.waiters;
+        let waiters = &mut self.broker.store.readers.waiters;
         waiters.set_deadline(self.id, Some(self.now.mono));
     }
 
@@ -71,21 +71,21 @@ impl<'a, F: Fs> OwnConnection<'a, F> {
 /// Fetch sessions and group membership.
 impl<F: Fs> OwnConnection<'_, F> {
     pub(crate) fn close_fetch_session(self) {
-        self.broker.store.waiters.fetches.close(self.id);
+        self.broker.store.readers.waiters.fetches.close(self.id);
     }
 
     /// Whether a fetch resumes a partition in which the connection's last offset was out of range.
     #[inline]
     pub(super) fn note_jumps(self, changes: &[(usize, Option<FetchPart>)]) -> bool {
         let store = &mut self.broker.store;
-        store.note_jumps(self.id, changes, self.now.mono)
+        store.readers.jumps.note_jumps(&store.logs, self.id, changes, self.now.mono)
     }
 
     /// Returns the response to a join or sync. Without one, the connection waits for
     /// [`Self::poll_member`].
     pub(super) fn respond_or_wait(self, response: Option<MemberAnswer>) -> Option<MemberAnswer> {
         if response.is_none() {
-            let waiters = &mut self.broker.store.waiters;
+            let waiters = &mut self.broker.store.readers.waiters;
             waiters.park(self.id, Wait::Member(None), None);
         }
         response
@@ -93,7 +93,7 @@ impl<F: Fs> OwnConnection<'_, F> {
 
     /// The response to the connection's join or sync, once there is one.
     pub(crate) fn poll_member(self) -> Option<MemberAnswer> {
-        let waiters = &mut self.broker.store.waiters;
+        let waiters = &mut self.broker.store.readers.waiters;
         let Wait::Member(response) = &mut waiters.get_mut(self.id)?.wait else {
             return None;
         };

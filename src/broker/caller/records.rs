@@ -58,6 +58,7 @@ impl<F: Fs> Caller<'_, F> {
             && self.authorize_append(target.topic).is_ok_and(|broker| {
                 broker
                     .store
+                    .logs
                     .check_appends(now)
                     .and_then(|()| broker.store.check_automatic_creation(target, payload, now))
                     .and_then(|()| broker.coordinator().create_aside(target.topic, &[], now))
@@ -127,12 +128,12 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn leader_epoch(&self) -> i32 {
-        self.general().store.leader_epoch()
+        self.general().store.logs.leader_epoch()
     }
 
     pub(crate) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, RequestError> {
         let broker = self.view(Describe, Topic(target.topic))?;
-        broker.store.epoch_at(target, offset)
+        broker.store.logs.epoch_at(target, offset)
     }
 
     pub(crate) fn end_of_epoch(
@@ -141,7 +142,7 @@ impl<F: Fs> Caller<'_, F> {
         epoch: i32,
     ) -> Result<Option<(i32, i64)>, RequestError> {
         let broker = self.authorize(Describe, Topic(target.topic))?;
-        broker.store.end_of_epoch(target, epoch)
+        broker.store.logs.end_of_epoch(target, epoch)
     }
 
     /// Changes the partitions of the connection's fetch and reads them; `None` if it waits.
@@ -162,7 +163,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {
-        let fetches = &self.general().store.waiters.fetches;
+        let fetches = &self.general().store.readers.waiters.fetches;
         fetches.has_room(self.connection(), partitions)
     }
 
@@ -174,6 +175,7 @@ impl<F: Fs> Caller<'_, F> {
         let (isolation, now) = (self.isolation(), self.now());
         self.authorize(Read, Topic(target.topic))?
             .store
+            .logs
             .resolve_isolated(isolation, target, spec, now)
     }
 
@@ -182,8 +184,8 @@ impl<F: Fs> Caller<'_, F> {
         let Some(Broker { store, .. }) = self.if_allowed(Read, Topic(target.topic)) else {
             return true;
         };
-        let found = store.find_partition(target).ok();
-        let is_ready = found.is_none_or(|(key, _)| store.prefetch_log(key, offset, read));
+        let found = store.logs.find_partition(target).ok();
+        let is_ready = found.is_none_or(|(key, _)| store.logs.prefetch_log(key, offset, read));
         if !is_ready {
             self.own_connection().wake_after(PREFETCH_POLL);
         }
@@ -199,6 +201,7 @@ impl<F: Fs> Caller<'_, F> {
         let reader = self.reader();
         self.authorize(Read, Topic(target.topic))?
             .store
+            .logs
             .browse_as(reader, target, stretch, is_wanted)
     }
 
@@ -211,6 +214,7 @@ impl<F: Fs> Caller<'_, F> {
         let isolation = self.isolation();
         self.authorize(Read, Topic(target.topic))?
             .store
+            .logs
             .read_range(isolation, target, offsets, max_bytes)
     }
 
@@ -221,6 +225,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Range<i64>, RequestError> {
         self.authorize(Read, Topic(target.topic))?
             .store
+            .logs
             .ask_log(target, |log| Ok(log.batch_around(offset)))
     }
 
@@ -231,9 +236,10 @@ impl<F: Fs> Caller<'_, F> {
         until: Duration,
     ) -> Result<(), RequestError> {
         let connection = self.connection();
-        self.authorize(Read, Topic(topic))?
-            .store
-            .await_records(connection, topic, partitions, until)
+        let store = &mut self.authorize(Read, Topic(topic))?.store;
+        store
+            .readers
+            .await_records(&store.logs, connection, topic, partitions, until)
     }
 
     pub(crate) fn index_rows(
@@ -244,6 +250,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<IndexRows, RequestError> {
         self.authorize(Read, Topic(target.topic))?
             .store
+            .logs
             .index_rows(target, segment, max)
     }
 
@@ -256,8 +263,8 @@ impl<F: Fs> Caller<'_, F> {
         timestamp: Option<i64>,
     ) -> Result<LookupTrace, RequestError> {
         let store = &mut self.authorize(Read, Topic(target.topic))?.store;
-        let probes = store.index_probes(target, segment, offset)?;
-        let time_row = timestamp.map(|time| store.time_row(target, segment, time));
+        let probes = store.logs.index_probes(target, segment, offset)?;
+        let time_row = timestamp.map(|time| store.logs.time_row(target, segment, time));
         Ok((probes, time_row.transpose()?.flatten()))
     }
 
@@ -268,6 +275,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<SegmentOverview>, RequestError> {
         self.authorize(Describe, Topic(target.topic))?
             .store
+            .logs
             .segment_after(target, base)
     }
 
@@ -277,6 +285,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<RetentionOutlook>, RequestError> {
         self.authorize(Describe, Topic(target.topic))?
             .store
+            .logs
             .retention_outlook(target)
     }
 
@@ -285,8 +294,8 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
     ) -> Result<PartitionOverview, RequestError> {
         let store = &self.view(Describe, Topic(target.topic))?.store;
-        let mut overview = store.partition_overview(target)?;
-        if let Some(log) = store.log(store.find_partition(target)?.0) {
+        let mut overview = store.logs.partition_overview(target)?;
+        if let Some(log) = store.logs.log(store.logs.find_partition(target)?.0) {
             overview.info.latest = log.read_end(self.isolation());
         }
         Ok(overview)
@@ -296,6 +305,7 @@ impl<F: Fs> Caller<'_, F> {
         self.authorize(Describe, Topic(target.topic))
             .ok()?
             .store
+            .logs
             .timestamp_at(target, offset)
     }
 }

@@ -12,7 +12,8 @@ use crate::storage::data_dir::rollback::ClientRole;
 
 impl<F: Fs> Caller<'_, F> {
     fn follows_rollback(&self) -> bool {
-        self.general().store.recent_rollback().is_some()
+        let store = &self.general().store;
+        store.rollback.recent_rollback(&store.logs).is_some()
     }
 
     fn has_members(&self, group: &str) -> bool {
@@ -43,21 +44,21 @@ impl<F: Fs> Caller<'_, F> {
             return Ok(());
         }
         let store = &self.view(Read, Topic(target.topic))?.store;
-        let (key, partition) = store.find_partition(target)?;
+        let (key, partition) = store.logs.find_partition(target)?;
         let member = (self.identity().client_key(), self.connection());
         let is_suspect = match transactional_id {
-            Some(_) => store.is_rejoining(Some(group)),
-            None => store.is_evicted_member(group, member),
+            Some(_) => store.rollback.is_rejoining(&store.logs, Some(group)),
+            None => store.rollback.is_evicted_member(&store.logs, group, member),
         };
-        let Some(log) = store.log(key).filter(|_| is_suspect) else {
+        let Some(log) = store.logs.log(key).filter(|_| is_suspect) else {
             return Ok(());
         };
-        let committed = self.committed_offset(group, store.place(key).0, partition)?;
+        let committed = self.committed_offset(group, store.logs.place(key).0, partition)?;
         let committed = committed.map(|committed| committed.offset);
         if offset <= log.log_start_offset() || Some(offset) <= committed {
             return Ok(());
         }
-        let subscribes = store.evicted_group(group).is_some()
+        let subscribes = store.rollback.evicted_group(group).is_some()
             || self.all_groups().group_view(group.as_bytes()).is_some();
         // Without an offset, the directory may lack a group whose members have yet to return.
         if !subscribes && committed.is_some() {
@@ -130,7 +131,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Rises whenever an idempotent producer skips its lost batches.
     #[inline]
     pub(crate) fn sequence_gaps(&self) -> u64 {
-        self.general().store.context.sequence_gaps.get()
+        self.general().store.logs.context.sequence_gaps.get()
     }
 
     /// Names the client if its append has raised [`Self::sequence_gaps`] above `before`.
@@ -150,7 +151,10 @@ impl<F: Fs> Caller<'_, F> {
             "OFFSET_OUT_OF_RANGE",
             "INVALID_PRODUCER_ID_MAPPING",
         ];
-        if !self.general().store.is_rejoining(subject.group.as_deref())
+        let store = &self.general().store;
+        if !store
+            .rollback
+            .is_rejoining(&store.logs, subject.group.as_deref())
             || !ERRORS.contains(&subject.error.as_str())
             || kind == RefusalKind::Injected
         {

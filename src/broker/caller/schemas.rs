@@ -7,7 +7,7 @@ use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
 use crate::broker::RunKeys;
 use crate::broker::configs::SchemaRules;
 use crate::broker::errors;
-use crate::broker::partition::Partition;
+use crate::broker::logs::partition::Partition;
 use crate::broker::state_topics::{STATE_CONFIGS, is_always_compacted};
 use crate::fs::Fs;
 use crate::fs::task::Task;
@@ -32,9 +32,9 @@ impl<F: Fs> Caller<'_, F> {
     fn schema_partition(&self) -> Result<Option<&Partition<F>>, RequestError> {
         self.check_admitted()?;
         let store = &self.general().store;
-        store.check_served(TARGET.topic)?;
-        let key = store.partition_keys(SCHEMAS_TOPIC).first();
-        match key.and_then(|&key| store.partitions.get(key)) {
+        store.logs.check_served(TARGET.topic)?;
+        let key = store.logs.partition_keys(SCHEMAS_TOPIC).first();
+        match key.and_then(|&key| store.logs.partitions.get(key)) {
             Some(offline) if offline.log.is_offline() => {
                 Err(errors::of_system(&offline.log.refusal()))
             }
@@ -88,7 +88,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<Run>, RequestError> {
         let now = self.now();
         let broker = self.authorize_change(operation, resource)?;
-        broker.store.check_appends(now)?;
+        broker.store.logs.check_appends(now)?;
         let unavailable = |message: &str| Err(RequestError::new(ErrorCode::ReadOnly, message));
         let mut groups = broker
             .groups
@@ -105,13 +105,13 @@ impl<F: Fs> Caller<'_, F> {
         }
         let Some(Partition { log, unflushed, .. }) = self.schema_partition()? else {
             let broker = self.authorize_change(operation, resource)?;
-            broker.store.look_at_owner(now)?;
+            broker.store.logs.look_at_owner(now)?;
             broker
                 .coordinator()
                 .create_topic(None, TARGET.topic, Some(1), &STATE_CONFIGS, now)?;
             return Ok(None);
         };
-        let (_, topic) = self.general().store.find_topic(TARGET.topic)?;
+        let (_, topic) = self.general().store.logs.find_topic(TARGET.topic)?;
         if !is_always_compacted(topic) || topic.partition_count() != 1 {
             return unavailable(
                 "_schemas needs one partition and its own cleanup.policy=compact; `mini-broker status` names the steps",
@@ -167,6 +167,6 @@ impl<F: Fs> Caller<'_, F> {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Task<T> {
-        self.general().store.fs.spawn(|_| work())
+        self.general().store.logs.fs.spawn(|_| work())
     }
 }

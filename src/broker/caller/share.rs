@@ -125,7 +125,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The result for receipts of which none holds a job, so that no permission applies.
     fn refuse_receipts(&self, receipts: &[Receipt]) -> Result<Ticket, RequestError> {
-        self.general().store.check_state_logs()?;
+        self.general().store.logs.check_state_logs()?;
         for &receipt in receipts {
             self.all_groups().find_receipt(receipt)?;
         }
@@ -197,7 +197,12 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Why the last flush could not store the acknowledgements.
     pub(crate) fn share_flush_error(&self) -> Option<RequestError> {
-        self.general().store.state_error().cloned().map(Into::into)
+        self.general()
+            .store
+            .logs
+            .state_error()
+            .cloned()
+            .map(Into::into)
     }
 
     /// `None` if the connection waits; it calls this again when it is woken, or stops the wait after an error.
@@ -249,7 +254,7 @@ impl<F: Fs> Caller<'_, F> {
         let mut starts: Vec<_> = starts.into_iter().collect();
         starts.order_by_key(|(key, _)| *key);
         let lines = starts.iter().map(|&(key, offset)| {
-            let (topic, number) = self.general().store.place(key);
+            let (topic, number) = self.general().store.logs.place(key);
             let target = Target {
                 topic: topic.as_bytes(),
                 partition: Some(number),

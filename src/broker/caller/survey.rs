@@ -156,7 +156,7 @@ impl<F: Fs> Caller<'_, F> {
                 .filter(|it| it.subject.protocol == "kafka")
                 .filter_map(|it| it.subject.topic.as_deref());
             if !refused.any(|it| it.as_bytes() == name) {
-                store.find_topic(name)?;
+                store.logs.find_topic(name)?;
             }
             Ok(name)
         });

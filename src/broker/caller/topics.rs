@@ -7,8 +7,8 @@ use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, Desc
 use crate::auth::Resource::{Cluster, Topic};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::configs::{InForce, Level, Overrides, Setting, Source, keys};
-use crate::broker::store::Store;
-use crate::broker::{Preview, Settings, registry};
+use crate::broker::logs::{Logs, registry};
+use crate::broker::{Preview, Settings};
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
 use crate::work::Budget;
@@ -32,7 +32,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The broker's settings, and the defaults of topics.
     pub(crate) fn defaults(&self) -> InForce<'_> {
-        self.general().store.in_force(None)
+        self.general().store.logs.in_force(None)
     }
 
     /// The id by which Kafka clients know this broker.
@@ -42,7 +42,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Total and free bytes of the data directory's file system.
     pub(crate) fn disk_bytes(&self) -> [Option<u64>; 2] {
-        let Store { fs, data_dir, .. } = &self.general().store;
+        let Logs { fs, data_dir, .. } = &self.general().store.logs;
         [fs.total_bytes(data_dir.root()), data_dir.free_bytes().ok()]
     }
 
@@ -69,7 +69,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Whether the topic exists, but could not be opened.
     pub(crate) fn is_offline(&self, operation: Operation, topic: &[u8]) -> bool {
-        self.may(operation, Topic(topic)) && self.general().store.check_served(topic).is_err()
+        self.may(operation, Topic(topic)) && self.general().store.logs.check_served(topic).is_err()
     }
 
     pub(crate) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
@@ -142,7 +142,7 @@ impl<F: Fs> Caller<'_, F> {
         refusal.map_or(Ok(()), Err)
     }
 
-    /// See [`Store::preview_alter`]. It is refused whenever the change itself would be.
+    /// See `Store::preview_alter`. It is refused whenever the change itself would be.
     pub(crate) fn preview_alter(
         &mut self,
         preview: &mut Preview,
@@ -173,7 +173,11 @@ impl<F: Fs> Caller<'_, F> {
 
     /// As [`Self::partition_count`], with the reason why there is none.
     pub(crate) fn find_partition_count(&self, topic: &[u8]) -> Result<u32, RequestError> {
-        let (_, topic) = self.view(Describe, Topic(topic))?.store.find_topic(topic)?;
+        let (_, topic) = self
+            .view(Describe, Topic(topic))?
+            .store
+            .logs
+            .find_topic(topic)?;
         Ok(topic.partition_count())
     }
 
@@ -235,7 +239,7 @@ impl<F: Fs> Caller<'_, F> {
         topic: &[u8],
     ) -> Result<Vec<Setting>, RequestError> {
         let store = &self.view(operation, Topic(topic))?.store;
-        let (_, topic) = store.find_topic(topic)?;
+        let (_, topic) = store.logs.find_topic(topic)?;
         Ok(store.defaults_by_source.describe_topic(&topic.overrides))
     }
 
@@ -272,7 +276,7 @@ impl<F: Fs> Caller<'_, F> {
         if !validate_only {
             let before = self.defaults_at(level);
             let broker = self.authorize_change(AlterConfigs, Cluster)?;
-            broker.store.look_at_owner(now)?;
+            broker.store.logs.look_at_owner(now)?;
             broker.store.set_defaults(defaults, now)?;
             let changes = differences(&before, &self.defaults_at(level));
             let scope = match level {

@@ -14,7 +14,7 @@ use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
 use crate::broker::coordinator::offsets_topic::as_commit;
 use crate::broker::groups::committed::offset_record::Place;
-use crate::broker::registry::check_own_name;
+use crate::broker::logs::registry::check_own_name;
 use crate::broker::{Activity, Broker};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, ProducerEpoch, TxnOutcome};
@@ -23,7 +23,7 @@ use crate::record::{PlainRecord, ProducerEpoch, TxnOutcome};
 impl<F: Fs> Caller<'_, F> {
     fn authorize_txn(&mut self, id: &str) -> Result<&mut Broker<F>, RequestError> {
         let broker = self.authorize_change(Write, TransactionalId(id.as_bytes()))?;
-        broker.store.check_state_logs()?;
+        broker.store.logs.check_state_logs()?;
         Ok(broker)
     }
 
@@ -77,6 +77,7 @@ impl<F: Fs> Caller<'_, F> {
         let (key, _) = self
             .view(Write, Topic(target.topic))?
             .store
+            .logs
             .find_partition(target)?;
         check_own_name(target.topic)?;
         Ok(key)
@@ -324,6 +325,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<(Option<&'static str>, i64), RequestError> {
         self.authorize(Read, Topic(target.topic))?
             .store
+            .logs
             .ask_log(target, |log| log.record_state(offset))
     }
 }

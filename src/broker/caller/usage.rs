@@ -7,7 +7,7 @@ use crate::api::word::group_name;
 use crate::api::{OffsetSpec, Request, Run, TailFrom};
 use crate::auth::Operation::Read;
 use crate::auth::Resource::{Group, Topic};
-use crate::broker::registry::TopicId;
+use crate::broker::logs::registry::TopicId;
 use crate::broker::usage::{Client, ClientSettings, Clients, ConnectionUsage, LAST_PARTITION};
 use crate::fs::Fs;
 
@@ -23,7 +23,7 @@ impl<F: Fs> Caller<'_, F> {
         created_ms: Option<i64>,
         describe: impl FnOnce() -> (&'d str, ClientSettings),
     ) {
-        let Some(partition) = self.general().store.partitions.get(run.key) else {
+        let Some(partition) = self.general().store.logs.partitions.get(run.key) else {
             return;
         };
         let topic = partition.topic;
@@ -128,8 +128,8 @@ impl<F: Fs> Caller<'_, F> {
         describe: Describe<'_>,
     ) -> Option<()> {
         let store = &self.general().store;
-        let keys = &store.topics.named(topic)?.partitions;
-        let log = store.log(*keys.get(partition as usize)?)?;
+        let keys = &store.logs.topics.named(topic)?.partitions;
+        let log = store.logs.log(*keys.get(partition as usize)?)?;
         let (earliest, end) = (log.log_start_offset(), log.high_watermark());
         let offset = match from {
             OffsetSpec::Offset(offset) if log.check_range(offset).is_err() => return None,

@@ -11,7 +11,7 @@ use crate::api::RequestError;
 use crate::auth::Operation::Describe;
 use crate::auth::Resource::{Cluster, Topic};
 use crate::broker::diagnosis::topic::Access;
-use crate::broker::registry::check_name;
+use crate::broker::logs::registry::check_name;
 use crate::broker::{Concern, Inspection, Rank};
 use crate::fs::Fs;
 use crate::work::{self, Budget};

@@ -2,7 +2,7 @@
 
 use crate::api::share::{DEAD_LETTER_TOPIC, LOCK_MS};
 use crate::api::units::{DURATIONS, SIZES, Units};
-use crate::broker::registry::check_own_name;
+use crate::broker::check_own_name;
 use crate::record::PAYLOAD_BYTES_DEFAULT;
 
 use super::Overrides;

@@ -80,15 +80,16 @@ impl<F: Fs> Coordinator<'_, F> {
         let route = if let Some(route) = self.store.last_route(target) {
             route
         } else {
-            let id = match self.store.topics.last_named(target.topic) {
+            let id = match self.store.logs.topics.last_named(target.topic) {
                 Some(id) => id,
                 None => self
                     .find_or_create(target, payload, now)
-                    .inspect_err(|error| self.store.note_refusal(None, error))?,
+                    .inspect_err(|error| self.store.logs.note_refusal(None, error))?,
             };
             self.store.find_route(id, target, payload)?
         };
         self.store
+            .logs
             .check_age(route.key, payload, now)
             .map(|()| route)
     }
@@ -159,14 +160,14 @@ impl<F: Fs> Coordinator<'_, F> {
         head: &BatchHead,
         now: Now,
     ) {
-        if let Some(partition) = self.store.partitions.get_mut(key) {
+        if let Some(partition) = self.store.logs.partitions.get_mut(key) {
             partition.log.await_batch(head, now.wall_ms);
         }
     }
 
     /// The epoch with which a producer has an open transaction in a partition.
     fn open_producer(&self, key: PartitionKey, id: i64) -> Option<ProducerEpoch> {
-        Some(self.store.log(key)?.open_transaction(id)?.producer)
+        Some(self.store.logs.log(key)?.open_transaction(id)?.producer)
     }
 
     /// Checks that a partition is part of the sender's transaction; protocol 2 adds it.
@@ -178,11 +179,12 @@ impl<F: Fs> Coordinator<'_, F> {
         now: Now,
     ) -> Result<(), RequestError> {
         self.store
+            .logs
             .check_state_logs()
             .map_err(|error| TxnError::Unavailable.with(error.message))?;
         let txn = self.transactions.check_producer(sender)?;
         let has_stale_decision = txn.has_stale_decision;
-        let (topic, number) = self.store.place(key);
+        let (topic, number) = self.store.logs.place(key);
         let partition = (topic.into(), number);
         if !txn.partitions.contains(&partition) {
             if !sender.is_v2 {
@@ -286,12 +288,12 @@ impl<F: Fs> Coordinator<'_, F> {
         key: PartitionKey,
         now: Now,
     ) -> Result<(), RequestError> {
-        let log = self.store.log(key).ok_or_else(errors::topic_is_gone)?;
+        let log = self.store.logs.log(key).ok_or_else(errors::topic_is_gone)?;
         let layout = log.config().record_version;
         if layout == Layout::V3 {
             return Ok(());
         }
-        let (_, topic) = self.store.find_topic(target.topic)?;
+        let (_, topic) = self.store.logs.find_topic(target.topic)?;
         if topic
             .overrides
             .iter()
@@ -301,7 +303,7 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         self.store
             .alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)
-            .inspect_err(|error| self.store.note_refusal(None, error))
+            .inspect_err(|error| self.store.logs.note_refusal(None, error))
             .map(drop)
     }
 }

@@ -8,8 +8,8 @@ use crate::api::{
 };
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{Acknowledged, Leave, Member, Next, SubscriptionId, Ticket};
+use crate::broker::logs::reactions::ReadError;
 use crate::broker::read::reader::Reader;
-use crate::broker::read::requests::ReadError;
 use crate::broker::read::tail::Position;
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Outcome, Resumed, errors};
@@ -39,10 +39,10 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups
             .check_kind(consume.group, GroupKind::Line)
             .map_err(invalid_request)?;
-        self.store.check_any_online(consume.topic)?;
-        let topic = self.store.find_topic(consume.topic)?.1.name.clone();
+        self.store.logs.check_any_online(consume.topic)?;
+        let topic = self.store.logs.find_topic(consume.topic)?.1.name.clone();
         self.groups.set_time(now.wall_ms);
-        let partitions = self.store.partition_keys(&topic).len();
+        let partitions = self.store.logs.partition_keys(&topic).len();
         if !self.groups.committed.has_topic(consume.group, &topic) {
             // Otherwise it would get records that it cannot commit.
             let place = Place::new(consume.group, &topic, 0);
@@ -51,6 +51,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups.make_room(consume.group, &topic, partitions)?;
         let subscription = self.groups.subscription(consume.group, &topic)?;
         self.store
+            .readers
             .waiters
             .park(connection, Wait::Consume(Vec::new()), None);
         self.groups.drop_empty_metadata(consume.group);
@@ -60,7 +61,7 @@ impl<F: Fs> Coordinator<'_, F> {
             member.isolation = reader.isolation;
         }
         if !inherited.is_empty() {
-            let (keys, turn) = (self.store.partition_keys(&topic), self.store.turn);
+            let (keys, turn) = (self.store.logs.partition_keys(&topic), self.store.turn);
             let changed = self.groups.inherit(connection, &inherited, keys, turn);
             self.begin_assignments(subscription, changed);
         } else if self.groups.start_drain(subscription, connection, now.mono) {
@@ -68,7 +69,7 @@ impl<F: Fs> Coordinator<'_, F> {
         } else {
             self.rebalance(subscription, JOINED);
         }
-        self.store.waiters.wake_one(connection);
+        self.store.readers.waiters.wake_one(connection);
         Ok(Outcome::Streaming(Response::Consuming))
     }
 
@@ -89,7 +90,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .flat_map(|it| &it.held);
         let numbers = held.map(|it| it.number).collect();
         let error = not_assigned("the CONSUME ended: another connection joined with its token");
-        self.store.waiters.end_one(former, error);
+        self.store.readers.waiters.end_one(former, error);
         self.groups
             .leave(former, Leave::Reconnected, self.store.turn);
         self.groups.give_up(former, self.store.turn);
@@ -110,13 +111,13 @@ impl<F: Fs> Coordinator<'_, F> {
     pub(super) fn rebalance(&mut self, subscription: SubscriptionId, reason: &str) {
         for connection in self.groups.end_drain(subscription) {
             self.renew_deadline(connection);
-            self.store.waiters.wake_one(connection);
+            self.store.readers.waiters.wake_one(connection);
         }
         let topic = self
             .groups
             .get(subscription)
             .map(|subscription| &subscription.topic);
-        let keys = topic.map_or(&[][..], |topic| self.store.partition_keys(topic));
+        let keys = topic.map_or(&[][..], |topic| self.store.logs.partition_keys(topic));
         let changed = self
             .groups
             .rebalance(subscription, keys, reason, self.store.turn);
@@ -130,9 +131,12 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         for connection in changed {
             if let Some(member) = self.groups.member(connection) {
-                self.store.waiters.set_partitions(connection, member.keys());
+                self.store
+                    .readers
+                    .waiters
+                    .set_partitions(connection, member.keys());
                 self.renew_deadline(connection);
-                self.store.waiters.wake_one(connection);
+                self.store.readers.waiters.wake_one(connection);
             }
         }
     }
@@ -148,12 +152,15 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let isolation = member.isolation;
         for (number, key) in member.unbegun() {
-            let log = self.store.log(key);
+            let log = self.store.logs.log(key);
             if let Some(mut latest) = log.map(|log| log.read_end(isolation)) {
                 if self.groups.latest(subscription, number).is_none()
                     && let Some(found) = self.groups.get(subscription)
                     && let group = String::from_utf8_lossy(&found.group)
-                    && let Some(end) = self.store.note_group_start(&group, key)
+                    && let Some(end) =
+                        self.store
+                            .rollback
+                            .note_group_start(&self.store.logs, &group, key)
                 {
                     latest = latest.min(end);
                 }
@@ -183,7 +190,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 "{OF_PARTITION}{partition} is not assigned to this connection: it is not consuming"
             )));
         };
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         let committed = self.groups.latest(subscription, partition);
         let Some(member) = self.groups.member_mut(connection) else {
             return Err(errors::topic_is_gone());
@@ -195,7 +202,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let is_woken = was_full && member.room() > 0;
         self.renew_deadline(connection);
         if is_woken {
-            self.store.waiters.wake_one(connection);
+            self.store.readers.waiters.wake_one(connection);
         }
         let awaits_flush = match done {
             Acknowledged::NotHeld => {
@@ -241,7 +248,10 @@ impl<F: Fs> Coordinator<'_, F> {
     fn end_auto_consumer(&mut self, connection: ConnectionId, error: &RequestError) {
         let member = self.groups.member(connection);
         if member.is_some_and(|member| member.ack == AckMode::Auto) {
-            self.store.waiters.end_one(connection, error.clone());
+            self.store
+                .readers
+                .waiters
+                .end_one(connection, error.clone());
             self.leave(connection, Leave::Stopped);
         }
     }
@@ -250,7 +260,10 @@ impl<F: Fs> Coordinator<'_, F> {
     pub(in crate::broker) fn renew_deadline(&mut self, connection: ConnectionId) {
         let member = self.groups.member(connection);
         let deadline = member.and_then(|it| it.joins_by.or(it.deadline()));
-        self.store.waiters.set_deadline(connection, deadline);
+        self.store
+            .readers
+            .waiters
+            .set_deadline(connection, deadline);
     }
 
     /// Whether everything below that offset is committed.
@@ -268,11 +281,12 @@ impl<F: Fs> Coordinator<'_, F> {
         now: Now,
     ) -> Result<Ticket, RequestError> {
         self.groups.check_group_name(group)?;
-        let (key, partition) = self.store.find_partition(target)?;
+        let (key, partition) = self.store.logs.find_partition(target)?;
         let offset = self
             .store
+            .logs
             .offset_of(key, offset, Isolation::Committed, now)?;
-        self.store.check_range(key, offset)?;
+        self.store.logs.check_range(key, offset)?;
         if let Some(group) = self.groups.as_share(group) {
             self.commit_share(group, target, offset, now)?;
             return Ok(Ticket::done(false));
@@ -306,7 +320,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let error = not_assigned(format!(
             "the CONSUME ended: no ACK arrived within ack_wait={waited} ms; it had {had}"
         ));
-        self.store.waiters.end_one(connection, error);
+        self.store.readers.waiters.end_one(connection, error);
         self.leave(connection, Leave::TimedOut);
     }
 
@@ -330,7 +344,10 @@ impl<F: Fs> Coordinator<'_, F> {
                 Ok(Step::LookOn) => {}
                 Ok(Step::Wait) => break,
                 Err(failure) if failure.is_transient => {
-                    self.store.waiters.retry(reader.connection, now.mono);
+                    self.store
+                        .readers
+                        .waiters
+                        .retry(reader.connection, now.mono);
                     break;
                 }
                 // First it is given what there is of its other partitions: the next CONSUME would come to this one again before them.
@@ -353,18 +370,18 @@ impl<F: Fs> Coordinator<'_, F> {
     fn next_of(&self, reader: Reader<'_>, from: Option<usize>) -> Option<Next> {
         self.groups
             .next(reader.connection, self.store.turn, from, |held| {
-                let log = self.store.log(held.key);
+                let log = self.store.logs.log(held.key);
                 let end = log.map_or(i64::MIN, |log| log.read_end(reader.isolation));
                 !held.is_failed
                     && held.position.is_none_or(|position| position < end)
-                    && !self.store.is_offline(held.key)
+                    && !self.store.logs.is_offline(held.key)
             })
     }
 
     /// Finds where a consumer begins in a partition that is new to it.
     fn begin(&mut self, reader: Reader<'_>, next: Next) -> Result<Step, ReadError> {
         let isolation = reader.isolation;
-        let log = &self.store.written(next.key)?.log;
+        let log = &self.store.logs.written(next.key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.read_end(isolation));
         let end = log.written_offset();
         let Some(member) = self.groups.member(reader.connection) else {
@@ -410,7 +427,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     fn reset(&self, next: Next, from: i64, to: i64) -> TailEvent {
-        let (topic, partition) = self.store.place(next.key);
+        let (topic, partition) = self.store.logs.place(next.key);
         log::warn!(
             "a consumer of topic={topic} partition={partition} continues at {to}, offset {from} was deleted"
         );
@@ -437,12 +454,16 @@ impl<F: Fs> Coordinator<'_, F> {
             let told = member.tell_full();
             return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
         }
-        if !self
+        if !self.store.readers.prefetch(
+            &mut self.store.logs,
+            reader,
+            next.key,
+            offset,
+            Prefetch::Forwards,
+        ) || !self
             .store
-            .prefetch(reader, next.key, offset, Prefetch::Forwards)
-            || !self
-                .store
-                .has_memory_to_read(reader, next.key, offset, room)
+            .logs
+            .has_memory_to_read(reader, next.key, offset, room)
         {
             return Ok(Step::Wait);
         }
@@ -451,8 +472,8 @@ impl<F: Fs> Coordinator<'_, F> {
             number: next.number,
             offset,
         };
-        self.store.written(next.key)?;
-        let (position, event) = match self.store.read_event(reader, at, room) {
+        self.store.logs.written(next.key)?;
+        let (position, event) = match self.store.logs.read_event(reader, at, room) {
             Ok((position, Some(TailEvent::Records { partition, records }))) => {
                 if let Some(member) = self.groups.member_mut(reader.connection) {
                     member.sent(next.place, &records, position, now.mono);
@@ -464,7 +485,7 @@ impl<F: Fs> Coordinator<'_, F> {
             Err(Error::OutOfRange { earliest, .. }) if earliest > offset => {
                 (earliest, Some(self.reset(next, offset, earliest)))
             }
-            Err(error) => return Err(self.store.read_error(next.key, &error)),
+            Err(error) => return Err(self.store.logs.read_error(next.key, &error)),
         };
         if let Some(member) = self.groups.member_mut(reader.connection) {
             member.skip(next.place, position);
@@ -475,7 +496,12 @@ impl<F: Fs> Coordinator<'_, F> {
         Ok(match event {
             Some(event) => Step::Give(event),
             None if position > offset
-                && !self.store.continue_skipping(reader, next.key, position) =>
+                && !self.store.readers.continue_skipping(
+                    &self.store.logs,
+                    reader,
+                    next.key,
+                    position,
+                ) =>
             {
                 Step::LookOn
             }

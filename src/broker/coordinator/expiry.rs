@@ -38,15 +38,15 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     pub(in crate::broker) fn retention_ms(&self) -> i64 {
-        let settings = self.store.in_force_for_deletion(None);
+        let settings = self.store.logs.in_force_for_deletion(None);
         let minutes = settings.value(Config::OffsetsRetentionMinutes);
         minutes.saturating_mul(60_000)
     }
 
     fn expire_group(&mut self, group: &[u8], retention_ms: i64, now: Now) {
         work::charge(work::CALL);
-        let context = std::rc::Rc::clone(&self.store.context);
-        let restored_ms = self.store.restored_ms();
+        let context = std::rc::Rc::clone(&self.store.logs.context);
+        let restored_ms = self.store.logs.restored_ms();
         let is_old = |time: i64| context.idle_ms(restored_ms.max(time)) >= retention_ms;
         let is_idle = self.groups.note_last_use(group).is_some_and(is_old);
         let is_staged = self.transactions.has_staged(group);

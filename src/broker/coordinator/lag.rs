@@ -13,8 +13,8 @@ use crate::api::{
     Target, quoted,
 };
 use crate::broker::Broker;
-use crate::broker::disk_space::ReadOffsets;
 use crate::broker::groups::committed::offset_record::Place;
+use crate::broker::logs::disk_space::ReadOffsets;
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::work;
@@ -59,7 +59,7 @@ impl<F: Fs> Broker<F> {
             topic: topic.as_bytes(),
             partition: Some(number),
         };
-        let (key, partition) = self.store.find_partition(target)?;
+        let (key, partition) = self.store.logs.find_partition(target)?;
         let place = Place::new(group, topic, partition);
         Ok(self.progress_at(key, place))
     }
@@ -76,7 +76,7 @@ impl<F: Fs> Broker<F> {
     }
 
     fn lag_of(&self, place: Place<'_>, committed: i64) -> u64 {
-        let key = self.store.partition_key(place.topic, place.partition);
+        let key = self.store.logs.partition_key(place.topic, place.partition);
         key.map_or(0, |key| self.store.progress_in(key, Some(committed)).lag())
     }
 
@@ -93,7 +93,7 @@ impl<F: Fs> Broker<F> {
                 .map(|partition| partition.lag)
                 .sum();
         }
-        let keys = self.store.partition_keys(topic);
+        let keys = self.store.logs.partition_keys(topic);
         let lag = |key: &PartitionKey, committed| {
             work::charge(work::ITEM);
             self.store.progress_in(*key, committed).lag()
@@ -119,7 +119,12 @@ impl<F: Fs> Broker<F> {
         topic: &'a str,
         first: u32,
     ) -> impl Iterator<Item = CommitFigures<'a>> {
-        let keys = self.store.partition_keys(topic).iter().skip(first as usize);
+        let keys = self
+            .store
+            .logs
+            .partition_keys(topic)
+            .iter()
+            .skip(first as usize);
         keys.zip(first..).map(move |(&key, partition)| {
             work::charge(2 * work::ITEM);
             let progress = self.progress_at(key, Place::new(group, topic, partition));
@@ -158,7 +163,7 @@ impl<F: Fs> Broker<F> {
             .take(groups_max)
             .flat_map(|group| self.topics_of_group(group));
         let lags: usize = topics
-            .map(|topic| self.store.partition_keys(topic).len())
+            .map(|topic| self.store.logs.partition_keys(topic).len())
             .sum();
         (
             self.groups.group_count(),
@@ -175,7 +180,7 @@ impl<F: Fs> Broker<F> {
     ) -> Option<ShareProgress> {
         let group = std::str::from_utf8(group).ok()?;
         let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
-        let log = &self.store.partitions.get(id.key)?.log;
+        let log = &self.store.logs.partitions.get(id.key)?.log;
         let isolation = self.share_isolation(group);
         self.groups
             .shares
@@ -239,7 +244,7 @@ impl<F: Fs> Broker<F> {
         let (mut lowest, mut visited) = (ReadOffsets::new(), 0);
         for group in self.groups.group_ids(b"") {
             for topic in self.topics_of_group(group) {
-                let keys = self.store.partition_keys(topic);
+                let keys = self.store.logs.partition_keys(topic);
                 visited += keys.len();
                 if visited > READ_POSITIONS_MAX {
                     return ReadOffsets::new();
@@ -270,7 +275,7 @@ impl<F: Fs> Broker<F> {
     /// The topics in which a group has consumers or committed offsets, in order.
     pub fn topics_of_group(&self, group: &[u8]) -> impl Iterator<Item = &str> {
         self.groups
-            .used_topics(group, &self.store.topics)
+            .used_topics(group, &self.store.logs.topics)
             .into_iter()
     }
 
@@ -328,14 +333,15 @@ impl<F: Fs> Broker<F> {
         target: Target<'_>,
     ) -> Result<Response, RequestError> {
         self.check_known(group)?;
-        let (_, topic) = self.store.find_topic(target.topic)?;
+        let (_, topic) = self.store.logs.find_topic(target.topic)?;
         let view = self.groups.group_view(group);
         let rows = self
             .store
+            .logs
             .find_partitions(target)?
             .into_iter()
             .filter_map(|key| {
-                let partition = self.store.partitions.get(key)?.number;
+                let partition = self.store.logs.partitions.get(key)?.number;
                 let progress = self.progress_at(key, Place::new(group, &topic.name, partition));
                 let owner = view
                     .as_ref()

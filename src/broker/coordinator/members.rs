@@ -32,7 +32,7 @@ impl<F: Fs> Coordinator<'_, F> {
         viewer: Option<u64>,
         now: Now,
     ) -> Option<Result<Joined, JoinRefusal>> {
-        self.store.last_heard = now.mono;
+        self.store.logs.last_heard = now.mono;
         self.note_member(join.group, now);
         if self
             .groups
@@ -47,7 +47,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups.downgrade(join.group, now.mono);
         if self.groups.heartbeat.has_members(join.group) {
             let catalog = Catalog {
-                topics: &self.store.topics,
+                topics: &self.store.logs.topics,
                 hidden,
                 viewer,
             };
@@ -74,7 +74,7 @@ impl<F: Fs> Coordinator<'_, F> {
         assignments: &[(&str, &[u8])],
         now: Now,
     ) -> Option<Result<Rc<[u8]>, GroupFault>> {
-        self.store.last_heard = now.mono;
+        self.store.logs.last_heard = now.mono;
         if self.groups.heartbeat.contains(membership.group) {
             return Some(
                 self.groups
@@ -184,7 +184,7 @@ impl<F: Fs> Coordinator<'_, F> {
             ..request
         };
         let catalog = Catalog {
-            topics: &self.store.topics,
+            topics: &self.store.logs.topics,
             hidden,
             viewer,
         };
@@ -218,7 +218,7 @@ impl<F: Fs> Coordinator<'_, F> {
         groups.contains(membership.group)
             && partitions.all(|(topic, number)| {
                 // A deleted topic gets its own error.
-                let topic = self.store.find_topic(topic.as_bytes()).ok();
+                let topic = self.store.logs.find_topic(topic.as_bytes()).ok();
                 topic.is_none_or(|(_, topic)| groups.has_held(membership, (topic.uuid, number)))
             })
     }

@@ -51,8 +51,8 @@ impl<F: Fs> Coordinator<'_, F> {
             let Some(place) = pending.place() else {
                 continue;
             };
-            let partition = self.store.partition_key(place.topic, place.partition);
-            let log = partition.and_then(|key| self.store.log(key));
+            let partition = self.store.logs.partition_key(place.topic, place.partition);
+            let log = partition.and_then(|key| self.store.logs.log(key));
             let key = offset_record::key(place);
             pending.commit.is_ahead =
                 log.is_some_and(|log| pending.commit.offset > log.log_end_offset());
@@ -106,7 +106,7 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// After the flush: puts the commits in force, unless a state log has failed.
     pub(in crate::broker) fn decide_commits(&mut self, commits: Vec<Pending>) {
-        let is_stored = self.store.state_error().is_none();
+        let is_stored = self.store.logs.state_error().is_none();
         for pending in commits {
             if let Some(owner) = self.groups.decide(&pending, is_stored) {
                 self.renew_deadline(owner);
@@ -126,7 +126,7 @@ impl<F: Fs> Coordinator<'_, F> {
         committed: &CommittedOffset,
         now: Now,
     ) -> Result<Ticket, RequestError> {
-        let (_, partition) = self.store.find_partition(target)?;
+        let (_, partition) = self.store.logs.find_partition(target)?;
         self.groups.set_time(now.wall_ms);
         let topic = String::from_utf8_lossy(target.topic);
         let place = Place::new(group.as_bytes(), &topic, partition);
@@ -140,7 +140,7 @@ impl<F: Fs> Coordinator<'_, F> {
         place: Place<'_>,
         commit: Commit,
     ) -> Result<(), RequestError> {
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         self.groups.committed.commit(place, commit)?;
         self.groups.overrule(place, self.store.turn);
         self.transactions.note_plain_commit(place);
@@ -195,7 +195,7 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// After a flush or sync: the appended changes are stored, unless a state log has failed.
     pub(in crate::broker) fn confirm_metadata(&mut self) {
-        if self.store.state_error().is_none() || self.groups.backlog.is_too_large() {
+        if self.store.logs.state_error().is_none() || self.groups.backlog.is_too_large() {
             self.groups.backlog.clear();
         }
     }
@@ -261,7 +261,7 @@ impl<F: Fs> Coordinator<'_, F> {
         group: &[u8],
         target: Target<'_>,
     ) -> Result<(), RequestError> {
-        let (_, partition) = self.store.find_partition(target)?;
+        let (_, partition) = self.store.logs.find_partition(target)?;
         let topic = String::from_utf8_lossy(target.topic);
         let key = OffsetKey::new(Place::new(group, &topic, partition));
         self.groups.deletions.offsets.insert(key);
@@ -330,9 +330,9 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// `STORAGE`: the start could not read them.
     pub(in crate::broker) fn check_commits(&self) -> Result<(), RequestError> {
-        if self.durability.are_groups_unloaded {
+        if self.logs.durability.are_groups_unloaded {
             self.check_state(OFFSETS)?;
-            self.check_state_logs()?;
+            self.logs.check_state_logs()?;
         }
         Ok(())
     }
@@ -345,7 +345,7 @@ impl<F: Fs> Store<F> {
 
     /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and `Broker::end_turn`.
     pub(in crate::broker) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
-        self.state_error().filter(|_| ticket.awaits_flush)
+        self.logs.state_error().filter(|_| ticket.awaits_flush)
     }
 }
 

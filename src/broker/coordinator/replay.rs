@@ -66,7 +66,7 @@ impl StoredOffsets {
 impl<F: Fs> Store<F> {
     /// A load skips damaged records, and cannot tell whose they were.
     pub(in crate::broker) fn damaged_offsets_warning(&self) -> Option<String> {
-        let log = self.log(self.partition_key(OFFSETS.topic, 0)?)?;
+        let log = self.logs.log(self.logs.partition_key(OFFSETS.topic, 0)?)?;
         (log.is_damaged() && !log.is_offline()).then(|| {
             format!(
                 "{} is damaged, so groups and queues may have lost their position, and may skip or repeat records. `mini-broker repair DIR --from BACKUP` previews the repair, whose report names them and the resets that they need",
@@ -125,11 +125,14 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         self.groups.set_time(now.wall_ms);
         self.groups.committed.compare(|topic, number| {
-            if self.store.unserved.contains_key(topic) {
+            if self.store.logs.unserved.contains_key(topic) {
                 // Nobody knows where it ends.
                 return Some(i64::MAX);
             }
-            let log = self.store.log(self.store.partition_key(topic, number)?)?;
+            let log = self
+                .store
+                .logs
+                .log(self.store.logs.partition_key(topic, number)?)?;
             Some(if log.is_offline() {
                 i64::MAX
             } else {
@@ -149,7 +152,7 @@ impl<F: Fs> Coordinator<'_, F> {
         groups.classic.restore(members.classic, now.mono);
         groups.heartbeat.restore(
             members.consumer,
-            &self.store.topics,
+            &self.store.logs.topics,
             &groups.configs,
             now.mono,
         );
@@ -178,7 +181,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 .append_state(OFFSETS, key, Some(value.as_bytes()), now)
         });
         let stored = end.and_then(|end| self.store.sync_state(OFFSETS, end, now));
-        self.store.durability.has_unstored_rewinds = !records.is_empty() && stored.is_err();
+        self.store.logs.durability.has_unstored_rewinds = !records.is_empty() && stored.is_err();
     }
 
     fn evict_all(&mut self, reason: &str, now: Now) {
@@ -188,7 +191,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .map(|id| String::from_utf8_lossy(id).into_owned());
         for id in ids.collect::<Vec<_>>() {
             if self.groups.live_kind(id.as_bytes()).is_some() {
-                self.store.note_eviction(&id, None, now);
+                self.store.rollback.note_eviction(&id, None, now);
             }
             self.evict(&id, reason, now);
         }

@@ -3,9 +3,9 @@
 use crate::api::{ConnectionId, Now, Payload, RequestError, Response, Target};
 use crate::broker::configs::Overrides;
 use crate::broker::coordinator::Coordinator;
-use crate::broker::registry::{TopicId, check_own_name};
+use crate::broker::logs::admission::ensure_spare;
+use crate::broker::logs::registry::{TopicId, check_own_name};
 use crate::broker::state_topics::{STATE_CONFIGS, is_state_topic};
-use crate::broker::write::append::ensure_spare;
 use crate::broker::{Outcome, errors};
 use crate::fs::Fs;
 
@@ -42,7 +42,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.store.check_create(name, partitions, configs)?;
         let name = check_own_name(name)?;
         let overrides = Overrides::of_topic(configs.iter().copied())?;
-        let partitions = partitions.unwrap_or_else(|| self.store.in_force(None).partitions());
+        let partitions = partitions.unwrap_or_else(|| self.store.logs.in_force(None).partitions());
         let fits_turn = self.store.fits_turn(partitions);
         self.store
             .prepare_creation(name, partitions, &overrides, now)?;
@@ -65,9 +65,9 @@ impl<F: Fs> Coordinator<'_, F> {
     ) -> Result<TopicId, RequestError> {
         let name = check_own_name(target.topic)?;
         self.store.complete_making(target.topic, now);
-        let id = match self.store.topics.find(target.topic) {
+        let id = match self.store.logs.topics.find(target.topic) {
             Some(id) => id,
-            None if self.store.in_force(None).creates_topics() => {
+            None if self.store.logs.in_force(None).creates_topics() => {
                 self.store.check_automatic_creation(target, payload, now)?;
                 let (partitions, overrides) = self.store.automatic_topic(target.topic)?;
                 self.store
@@ -75,7 +75,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 self.forget_durably(name, now)?;
                 let id = self.store.create(name, partitions, overrides, now)?;
                 // A topic that took the last room is none that a refused record leaves behind.
-                ensure_spare(&self.store.data_dir).inspect_err(|_| {
+                ensure_spare(&self.store.logs.data_dir).inspect_err(|_| {
                     let deleted = self.delete_topic(target.topic, now);
                     if let Err(error) = deleted {
                         log::warn!(
@@ -85,9 +85,9 @@ impl<F: Fs> Coordinator<'_, F> {
                 })?;
                 id
             }
-            None => return self.store.find_topic(target.topic).map(|(id, _)| id),
+            None => return self.store.logs.find_topic(target.topic).map(|(id, _)| id),
         };
-        self.store.topics.set_last(id);
+        self.store.logs.topics.set_last(id);
         Ok(id)
     }
 
@@ -135,10 +135,13 @@ impl<F: Fs> Coordinator<'_, F> {
             else {
                 continue;
             };
-            let partitions = self.store.partition_keys(topic).len();
+            let partitions = self.store.logs.partition_keys(topic).len();
             if let Err(error) = self.groups.make_room(&group, topic, partitions) {
                 for connection in self.groups.drop_subscription(subscription) {
-                    self.store.waiters.end_one(connection, error.clone());
+                    self.store
+                        .readers
+                        .waiters
+                        .end_one(connection, error.clone());
                 }
             }
             self.rebalance(subscription, "the topic has new partitions");
@@ -150,6 +153,7 @@ impl<F: Fs> Coordinator<'_, F> {
         for subscription in self.groups.of_topic(topic) {
             for connection in self.groups.drop_subscription(subscription) {
                 self.store
+                    .readers
                     .waiters
                     .end_one(connection, errors::topic_deleted(topic));
             }

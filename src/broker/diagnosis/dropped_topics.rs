@@ -80,7 +80,7 @@ impl<F: Fs> Broker<F> {
         budget: Budget,
         now: Duration,
     ) {
-        let keys = self.store.partition_keys(name).iter();
+        let keys = self.store.logs.partition_keys(name).iter();
         let keys: Vec<_> = keys.take(POSITIONS_MAX).copied().collect();
         work::charge(keys.len() * 4 * work::ITEM);
         let commit = |number| self.groups.committed.get(Place::new(group, name, number));
@@ -95,7 +95,7 @@ impl<F: Fs> Broker<F> {
         }
         let (mut waiting, mut deleted) = (0, 0);
         for (index, (&key, commit)) in keys.iter().zip(&topic.commits).enumerate() {
-            let (earliest, end) = self.store.log(key).map_or((0, 0), |log| {
+            let (earliest, end) = self.store.logs.log(key).map_or((0, 0), |log| {
                 (log.log_start_offset(), log.read_end(Isolation::Committed))
             });
             if is_first_sample {

@@ -91,7 +91,7 @@ impl<F: Fs> Observer<'_, F> {
             .map(|((_, group), since)| {
                 let ids = self
                     .groups
-                    .used_topics(group, &self.store.topics)
+                    .used_topics(group, &self.store.logs.topics)
                     .into_iter()
                     .filter_map(|name| self.store.topic_uuid(name.as_bytes()));
                 (Rc::clone(group), *since, ids.collect_tree())
@@ -158,8 +158,8 @@ impl<F: Fs> Observer<'_, F> {
             self.store.topic_uuid(part.topic.as_bytes())?,
             part.partition,
         );
-        let key = self.store.partition_key(&part.topic, number)?;
-        let log = self.store.log(key)?;
+        let key = self.store.logs.partition_key(&part.topic, number)?;
+        let log = self.store.logs.log(key)?;
         // After a fetch out of range, the consumer chooses another offset.
         log.check_range(part.offset).ok()?;
         let candidates = self.candidates(groups, id, part, fetch.connection);
@@ -197,7 +197,7 @@ impl<F: Fs> Broker<F> {
         position: &Position,
         may_guess: impl Fn(&Fetch) -> bool,
     ) -> Option<Fetch> {
-        let fetches = &self.store.waiters.fetches;
+        let fetches = &self.store.readers.waiters.fetches;
         let reader = position
             .reader
             .filter(|(reader, _)| fetches.has_connection(*reader));
@@ -223,13 +223,13 @@ impl<F: Fs> Broker<F> {
 
     /// Adds the jumps of the group's consumers to its evidence.
     pub(super) fn collect_jumps(&mut self, evidence: &mut Evidence) {
-        let found = &mut self.store.waiters.fetches.jumps.found;
+        let found = &mut self.store.readers.jumps.found;
         if found.is_empty() {
             return;
         }
         for (&(id, number), position) in &mut evidence.positions.partitions {
             if let Some((reader, _)) = position.reader
-                && let Some(topic) = self.store.topics.find_uuid(id)
+                && let Some(topic) = self.store.logs.topics.find_uuid(id)
                 && let Some(&key) = topic.partitions.get(number as usize)
             {
                 position.jump = found.remove(&(reader, key)).or(position.jump);
@@ -245,7 +245,7 @@ impl<F: Fs> Broker<F> {
         now: Duration,
     ) {
         let positions = &mut evidence.positions;
-        let exists = |id: TopicUuid| self.store.topics.find_uuid(id).is_some();
+        let exists = |id: TopicUuid| self.store.logs.topics.find_uuid(id).is_some();
         if let Some((name, _)) = positions.topics.extract_if(.., |_, id| !exists(*id)).last() {
             positions.deleted_topic = Some((name, now));
             positions.partitions.retain(|(id, _), _| exists(*id));

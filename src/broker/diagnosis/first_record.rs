@@ -47,7 +47,7 @@ impl<F: Fs> Broker<F> {
         end: i64,
         budget: Budget,
     ) {
-        let earliest = self.store.log(key).map_or(0, Log::log_start_offset);
+        let earliest = self.store.logs.log(key).map_or(0, Log::log_start_offset);
         let from = search.reached.max(earliest);
         if !search.is_found && from < end && !budget.is_spent() {
             (search.reached, search.is_found) = self.read_first(key, from).unwrap_or((from, true));
@@ -64,7 +64,7 @@ impl<F: Fs> Broker<F> {
     /// The offset that one read from `from` on reaches, and whether a record is there.
     fn read_first(&mut self, key: PartitionKey, from: i64) -> Option<(i64, bool)> {
         work::charge(work::FILE);
-        let (log, mut records) = (&mut self.store.written(key).ok()?.log, Records::new());
+        let (log, mut records) = (&mut self.store.logs.written(key).ok()?.log, Records::new());
         let read = log.read_isolated(
             Isolation::Committed,
             from,

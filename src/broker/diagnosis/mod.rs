@@ -249,10 +249,10 @@ impl<F: Fs> Broker<F> {
         offset: i64,
     ) -> Option<()> {
         let commits = &mut self.observations.groups.get_mut(group)?.short_commits;
-        let key = self.store.partition_key(topic, partition)?;
-        let end = self.store.log(key)?.high_watermark();
+        let key = self.store.logs.partition_key(topic, partition)?;
+        let end = self.store.logs.log(key)?.high_watermark();
         commits.note(key, offset, end, || {
-            let partition = self.store.written(key).ok();
+            let partition = self.store.logs.written(key).ok();
             let batch = partition.and_then(|it| it.log.batch_origin(offset).ok());
             batch.is_some_and(|it| !it.is_transactional)
         });

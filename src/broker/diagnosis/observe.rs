@@ -156,7 +156,7 @@ impl<F: Fs> Broker<F> {
 
     fn is_missing(&self, topic: &str) -> bool {
         self.store.topic_uuid(topic.as_bytes()).is_none()
-            && !self.store.unserved.contains_key(topic)
+            && !self.store.logs.unserved.contains_key(topic)
     }
 
     /// The topics of a group, and for each whether it counts in the lag. Subscribed topics without an assignment do not, nor do those of former members.
@@ -170,7 +170,7 @@ impl<F: Fs> Broker<F> {
             && evidence.own_commits == 0
             && matches!(facts.kind, GroupKind::Classic | GroupKind::Consumer);
         let former = evidence.positions.topics.values().filter(|_| is_abandoned);
-        let former = former.filter_map(|id| Some(&*self.store.topics.find_uuid(*id)?.name));
+        let former = former.filter_map(|id| Some(&*self.store.logs.topics.find_uuid(*id)?.name));
         let others = subscribed.into_iter().flatten().copied().chain(former);
         let mut topics = BTreeMap::new();
         topics.extend(others.map(|topic| (topic, false)));
@@ -219,7 +219,7 @@ impl<F: Fs> Broker<F> {
                 facts.is_filtered = true;
                 continue;
             }
-            if self.store.unserved.contains_key(topic) {
+            if self.store.logs.unserved.contains_key(topic) {
                 facts.unserved = Some(topic);
             }
             let first = Place::new(group, topic, 0);
@@ -227,7 +227,9 @@ impl<F: Fs> Broker<F> {
                 evidence.own_commits == 0 && evidence.positions.topics.contains_key(topic);
             let reads_all = subscribed.is_some() || had_members || summary.kind == GroupKind::Share;
             let numbers: Vec<u32> = if reads_all {
-                (0..).take(self.store.partition_keys(topic).len()).collect()
+                (0..)
+                    .take(self.store.logs.partition_keys(topic).len())
+                    .collect()
             } else {
                 let places = self.groups.committed.from(first).map(|(place, _)| place);
                 let own = places.take_while(|place| (place.group, place.topic) == (group, topic));
@@ -261,14 +263,14 @@ impl<F: Fs> Broker<F> {
     ) -> Option<Partition<'a>> {
         work::charge(8 * work::ITEM);
         let (group, topic, number) = (place.group, place.topic, place.partition);
-        let key = self.store.partition_key(topic, number)?;
-        let log = &self.store.partitions.get(key)?.log;
+        let key = self.store.logs.partition_key(topic, number)?;
+        let log = &self.store.logs.partitions.get(key)?.log;
         let mut committed = self.groups.committed.get(place).map(|commit| commit.offset);
         let progress = self.store.progress_in(key, committed);
         let (mut next, mut end, mut jobs) = (progress.next, progress.latest, None);
         let position = evidence
             .positions
-            .get(self.store.topic_of(key)?.uuid, number);
+            .get(self.store.logs.topic_of(key)?.uuid, number);
         let has_consumer = facts.members > 0 || evidence.own_commits > 0;
         let may_be_own = |fetch: &Fetch| {
             let owner = self.observations.readers.get(&fetch.connection);
@@ -390,7 +392,7 @@ impl<F: Fs> Broker<F> {
         let unjoined = late.map(|lookup| &lookup.client).filter(|client| {
             !is_reading
                 && self.forbidden_topics(client, clocks).next().is_some()
-                && !self.store.waiters.fetches.has_client(client.key)
+                && !self.store.readers.waiters.fetches.has_client(client.key)
         });
         // A refused Fetch names no group, so the topics that are not being fetched are checked instead.
         let mut topics = self.subscriptions(facts.group).unwrap_or_default();

@@ -264,10 +264,10 @@ impl<F: Fs> Broker<F> {
             assigned(partitions)
         });
         let rows = shown.into_iter().map(|&(name, partitions)| {
-            let keys = self.store.partition_keys(name);
+            let keys = self.store.logs.partition_keys(name);
             let is_compacted = partitions.iter().any(|it| it.is_compacted);
             let (mut deleted, mut records) = (0, 0);
-            for log in keys.iter().filter_map(|key| self.store.log(*key)) {
+            for log in keys.iter().filter_map(|key| self.store.logs.log(*key)) {
                 deleted += distance(0, log.log_start_offset());
                 records += distance(log.log_start_offset(), log.high_watermark());
             }
@@ -304,8 +304,8 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn add_batch(&mut self, diagnosis: &mut Diagnosis) -> Option<()> {
         let (topic, number, offset) = diagnosis.place.as_ref()?;
         work::charge(work::FILE);
-        let key = self.store.partition_key(topic, *number)?;
-        let log = &mut self.store.written(key).ok()?.log;
+        let key = self.store.logs.partition_key(topic, *number)?;
+        let log = &mut self.store.logs.written(key).ok()?.log;
         let batch = log.batch_origin(*offset).ok().filter(|it| it.bytes > 0)?;
         let compression = match batch.codec {
             Codec::None => "without compression".to_owned(),

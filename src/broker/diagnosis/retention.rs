@@ -64,14 +64,14 @@ impl<F: Fs> Broker<F> {
             evidence.is_reading(facts, now) || is_within(evidence.last_commit, OBSERVATION, now);
         let is_gaining = is_running && consumed > produced;
         risk.near_limit = backlogs.iter().find_map(|&backlog| {
-            let log = self.store.log(backlog.key)?;
+            let log = self.store.logs.log(backlog.key)?;
             let limit = log
                 .retention()
                 .nearly_reached_limit(backlog.offset, self.turn_ms())?;
             let is_safe = is_gaining && !self.expires_unread(backlog, consumed, now);
             (!is_safe).then_some((backlog, limit))
         });
-        if !is_gaining && self.store.settings.retention_total_bytes > 0 {
+        if !is_gaining && self.store.logs.settings.retention_total_bytes > 0 {
             let arrivals = backlogs
                 .iter()
                 .filter_map(|&it| Some((it, self.arrival_ms(it)?)));
@@ -81,7 +81,7 @@ impl<F: Fs> Broker<F> {
     }
 
     fn turn_ms(&self) -> i64 {
-        self.store.context.turn_ms.get().cast_signed()
+        self.store.logs.context.turn_ms.get().cast_signed()
     }
 
     /// Queues have a warning of their own, and their replays none.
@@ -103,14 +103,14 @@ impl<F: Fs> Broker<F> {
     /// Whether `retention.ms` deletes the segment before the group has read it. A partition that
     /// waits for its turn is assumed to get the rate of the whole group.
     fn expires_unread(&self, backlog: Backlog, group_rate: u64, now: Duration) -> bool {
-        let log = self.store.log(backlog.key);
+        let log = self.store.logs.log(backlog.key);
         let Some((end, expiry_ms)) =
             log.and_then(|it| it.retention().segment_expiry(backlog.offset))
         else {
             return false;
         };
         let left = Duration::from_millis(distance(self.turn_ms(), expiry_ms))
-            .max(self.store.retention.next_pass().saturating_sub(now));
+            .max(self.store.upkeep.retention.next_pass().saturating_sub(now));
         let rate = match backlog.consumed {
             0 => group_rate,
             own => own,
@@ -120,8 +120,13 @@ impl<F: Fs> Broker<F> {
 
     /// `None` if the total limit does not delete from the topic.
     fn arrival_ms(&self, Backlog { key, offset, .. }: Backlog) -> Option<i64> {
-        let (log, topic) = (self.store.log(key)?, self.store.topic_of(key)?);
-        (!self.store.is_exempt(topic)).then(|| log.retention().arrival_ms_of(offset))
+        let (log, topic) = (self.store.logs.log(key)?, self.store.logs.topic_of(key)?);
+        (!self
+            .store
+            .upkeep
+            .retention
+            .is_exempt(&self.store.logs, topic))
+        .then(|| log.retention().arrival_ms_of(offset))
     }
 
     pub(in crate::broker) fn group_retention_warning(&self) -> Option<String> {
@@ -132,14 +137,16 @@ impl<F: Fs> Broker<F> {
             let oldest = groups().filter_map(|(group, it)| Some((group, it.retention.oldest?)));
             let (group, (backlog, arrival_ms)) = oldest.min_by_key(|(_, (_, ms))| *ms)?;
             self.store
-                .is_near_total_limit(arrival_ms)
+                .upkeep
+                .retention
+                .is_near_total_limit(&self.store.logs, arrival_ms)
                 .then_some((group, (backlog, TOTAL_BYTES)))
         })?;
         let others = match at_risk.count() {
             0 => String::new(),
             count => format!(", and unread records of {}", counted(count, "more group")),
         };
-        let (topic, number) = self.store.place(backlog.key);
+        let (topic, number) = self.store.logs.place(backlog.key);
         Some(format!(
             "retention will soon delete records that the group \"{}\" has not read in \
              {topic}/{number}, from offset {} on{others}. Let it catch up, or raise {limit}",
@@ -156,7 +163,7 @@ impl<F: Fs> Broker<F> {
             .iter()
             .filter(|it| it.jobs.is_none() && it.committed.is_some() && evidence.unread(it) > 1);
         lagging.find_map(|partition| {
-            let (log, offset) = (self.store.log(partition.key)?, partition.next);
+            let (log, offset) = (self.store.logs.log(partition.key)?, partition.next);
             let limit = log
                 .retention()
                 .nearly_reached_limit(offset, self.turn_ms())?;

@@ -36,7 +36,7 @@ impl<F: Fs> Broker<F> {
         let slack_ms = self.coordinator().retention_ms() / 100;
         for group in self.groups.group_ids(b"") {
             let used_ms = self.groups.committed.used_ms(group);
-            let idle_ms = used_ms.map_or(0, |ms| self.store.context.idle_ms(ms));
+            let idle_ms = used_ms.map_or(0, |ms| self.store.logs.context.idle_ms(ms));
             let is_service = self.groups.committed.is_steady(group);
             if idle_ms < ABANDONED_MS || is_service || self.groups.live_kind(group).is_some() {
                 continue;
@@ -168,7 +168,7 @@ impl<F: Fs> Broker<F> {
         let committed = self.groups.committed.get(place).map(|it| it.offset);
         committed.or_else(|| {
             let positions = &self.observations.groups.get(group)?.positions;
-            let topic = self.store.topic_of(partition.key)?.uuid;
+            let topic = self.store.logs.topic_of(partition.key)?.uuid;
             positions.get(topic, partition.number).first_offset
         })
     }

@@ -10,7 +10,7 @@ use super::{Viewer, is_within};
 use crate::api::{Now, PartitionHealth, SCHEMAS_TOPIC, counted};
 use crate::auth::Resource;
 use crate::broker::Broker;
-use crate::broker::registry::{Topic, is_internal};
+use crate::broker::logs::registry::{Topic, is_internal};
 use crate::broker::usage::Client;
 use crate::fs::Fs;
 use crate::ordered::{CollectTree, SharedSort};
@@ -49,7 +49,7 @@ impl<F: Fs> Broker<F> {
     ) -> (Vec<Vec<u8>>, usize) {
         let mut active = Vec::new();
         let mut idle = 0;
-        for topic in self.store.topics.iter() {
+        for topic in self.store.logs.topics.iter() {
             work::charge((4 + topic.partitions.len()) * work::ITEM);
             let name = topic.name.as_bytes();
             if is_internal(&topic.name)
@@ -81,11 +81,12 @@ impl<F: Fs> Broker<F> {
     ) -> Option<Concern> {
         let store = &self.store;
         let damaged = store
+            .logs
             .partitions
             .iter()
             .filter(|it| it.health() == PartitionHealth::Damaged);
-        let damaged = damaged.filter_map(|it| Some(&*store.topics.get(it.topic)?.name));
-        let unserved = store.unserved.keys().map(|name| &**name);
+        let damaged = damaged.filter_map(|it| Some(&*store.logs.topics.get(it.topic)?.name));
+        let unserved = store.logs.unserved.keys().map(|name| &**name);
         let topics: HashSet<&str> = damaged
             .chain(unserved)
             .filter(|name| is_wanted(name))

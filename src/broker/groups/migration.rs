@@ -9,7 +9,7 @@ use super::heartbeat::Catalog;
 use crate::api::{
     GroupFault, Heartbeat, HeartbeatFault, Join, JoinRefusal, Joined, RequestError, quoted,
 };
-use crate::broker::registry::Topics;
+use crate::broker::logs::registry::Topics;
 
 impl Groups {
     /// Converts the group that a heartbeat joins, if it is a live classic group.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Groups, check_name, names_from};
 use crate::api::{GroupKind, GroupMember, GroupState, GroupSummary, RequestError, quoted};
-use crate::broker::registry::Topics;
+use crate::broker::logs::registry::Topics;
 use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
 

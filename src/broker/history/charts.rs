@@ -42,7 +42,7 @@ impl<F: Fs> Broker<F> {
         count: u64,
         now: Now,
     ) -> Option<TrafficChart> {
-        let (topic, known) = (self.store.topics.named(name)?, &self.history.topics);
+        let (topic, known) = (self.store.logs.topics.named(name)?, &self.history.topics);
         let unused = Series::default();
         let unused = (known.len() < ENTRIES_MAX).then_some(&unused);
         let current = records(self.store.topic_traffic(topic));

@@ -170,7 +170,7 @@ impl<F: Fs> Broker<F> {
             let budget = Budget::new(work::PHASE / 8);
             self.sample_topics(&mut pass, budget);
             self.sample_groups(&mut pass, budget);
-            let (history, topics) = (&mut self.history, &self.store.topics);
+            let (history, topics) = (&mut self.history, &self.store.logs.topics);
             if pass.topic.is_some() || pass.group.is_some() {
                 history.pass = Some(pass);
                 return;
@@ -191,10 +191,10 @@ impl<F: Fs> Broker<F> {
     /// `None` if there is nothing new to sample.
     fn begin_pass(&mut self, step: u64) -> Option<Pass> {
         let fingerprint = Fingerprint {
-            traffic: self.store.stats.traffic,
-            topics_version: self.store.topics.version(),
-            retired_segments: self.store.stats.retired_segments,
-            last_request: self.store.last_heard,
+            traffic: self.store.logs.traffic,
+            topics_version: self.store.logs.topics.version(),
+            retired_segments: self.store.upkeep.retention.deleted.segments,
+            last_request: self.store.logs.last_heard,
         };
         if self.history.step == 0 {
             self.history.total = Series::starting(0, [0; 2]);
@@ -218,7 +218,7 @@ impl<F: Fs> Broker<F> {
         let Some(first) = pass.topic.take() else {
             return;
         };
-        for topic in self.store.topics.from(&first) {
+        for topic in self.store.logs.topics.from(&first) {
             if budget.is_spent() {
                 pass.topic = Some(topic.name.as_bytes().to_vec());
                 return;

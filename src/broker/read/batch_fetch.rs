@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use slab::Slab;
 
-use super::jumps::Jumps;
 use crate::api::{ConnectionId, FetchPart, FetchSize, PartitionKey};
 use crate::record::Isolation;
 
@@ -183,7 +182,6 @@ pub(in crate::broker) struct Fetches {
     watchers: Vec<Slab<(ConnectionId, usize)>>,
     /// The slots of all fetches in `by_connection`.
     slots: usize,
-    pub(in crate::broker) jumps: Jumps,
 }
 
 impl Fetches {

@@ -4,18 +4,18 @@
 
 use std::rc::Rc;
 
+use super::Readers;
+use super::batch_fetch::{BatchFetch, FetchOptions, PartitionRead, Slot};
+use super::reader::Reader;
+use super::waiters::Wait;
 use crate::api::{ErrorCode, FetchPart, Now, PartitionKey, Piece, RequestError, SmallList, Target};
-use crate::broker::registry::TopicId;
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::TopicId;
 use crate::format::batch::HEAD_BYTES;
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::storage::{Aborted, BatchLimits, Prefetch};
 use crate::work::{self, Budget};
-
-use super::batch_fetch::{BatchFetch, FetchOptions, Slot};
-use super::reader::Reader;
-use super::waiters::Wait;
 
 /// The results of the slots that may have changed since the last response.
 pub(crate) type SlotResults = SmallList<(usize, Result<PartitionData, RequestError>)>;
@@ -61,17 +61,18 @@ pub(in crate::broker) struct Room {
 /// The topic that was looked up last: requests list their partitions topic by topic.
 type LastTopic = Option<(Rc<str>, TopicId)>;
 
-impl<F: Fs> Store<F> {
+impl Readers {
     /// Sets or frees slots of the connection's fetch, and reads. `None` if the fetch waits for [`Self::poll_fetch`].
-    pub(in crate::broker) fn start_fetch(
+    pub(in crate::broker) fn start_fetch<F: Fs>(
         &mut self,
+        logs: &mut Logs<F>,
         reader: Reader<'_>,
         changes: SmallList<(usize, Option<FetchPart>)>,
         mut options: FetchOptions,
         now: Now,
     ) -> Option<SlotResults> {
-        self.last_heard = now.mono;
-        options.size.max_bytes = options.size.max_bytes.min(self.reads.kafka_fetch_bytes_max);
+        logs.last_heard = now.mono;
+        options.size.max_bytes = options.size.max_bytes.min(self.kafka_fetch_bytes_max);
         let fetches = &mut self.waiters.fetches;
         let session = fetches.take(reader.connection);
         let mut fetch = session.unwrap_or_else(|| {
@@ -88,7 +89,7 @@ impl<F: Fs> Store<F> {
             || options.size.min_bytes == 0
             || fetch.slots.is_empty()
             || !options.is_session && !fetches.has_room(reader.connection, fetch.slots.len());
-        let results = self.try_batches(reader, fetch, is_over, now);
+        let results = self.try_batches(logs, reader, fetch, is_over, now);
         if results.is_none() {
             let deadline = now.mono.saturating_add(options.size.wait);
             self.waiters
@@ -98,8 +99,9 @@ impl<F: Fs> Store<F> {
     }
 
     /// The results of the connection's waiting fetch; `None` if it keeps waiting.
-    pub(in crate::broker) fn poll_fetch(
+    pub(in crate::broker) fn poll_fetch<F: Fs>(
         &mut self,
+        logs: &mut Logs<F>,
         reader: Reader<'_>,
         now: Now,
     ) -> Option<SlotResults> {
@@ -107,26 +109,27 @@ impl<F: Fs> Store<F> {
         let is_over =
             waiter.deadline.is_some_and(|deadline| deadline <= now.mono) || waiter.ended.is_some();
         let fetch = self.waiters.fetches.take(reader.connection)?;
-        let results = self.try_batches(reader, fetch, is_over, now)?;
+        let results = self.try_batches(logs, reader, fetch, is_over, now)?;
         self.waiters.remove(reader.connection);
         Some(results)
     }
 
-    fn try_batches(
+    fn try_batches<F: Fs>(
         &mut self,
+        logs: &mut Logs<F>,
         reader: Reader<'_>,
         mut fetch: Box<BatchFetch>,
         is_over: bool,
         now: Now,
     ) -> Option<SlotResults> {
         if !is_over
-            && (!self.has_min_bytes(reader, &mut fetch)
-                || fetch.replay.is_some() && self.continue_replay(reader, &mut fetch, now))
+            && (!self.has_min_bytes(logs, reader, &mut fetch)
+                || fetch.replay.is_some() && self.continue_replay(logs, reader, &mut fetch, now))
         {
             self.waiters.fetches.keep(fetch);
             return None;
         }
-        let results = self.read_pending(reader, &mut fetch);
+        let results = self.read_pending(logs, reader, &mut fetch);
         // An empty response would tell a client that does not wait that there are no records.
         let awaits_disk = || {
             results
@@ -146,7 +149,7 @@ impl<F: Fs> Store<F> {
         }
         // Most clients repeat such a fetch at once, and would spin.
         if !is_over && has_only_damage(&results) {
-            self.watch_pending(&mut fetch);
+            self.watch_pending(logs, &mut fetch);
             self.waiters.fetches.keep(fetch);
             return None;
         }
@@ -161,12 +164,12 @@ impl<F: Fs> Store<F> {
 
     /// Lets new records in any partition of a fetch wake it.
     #[cold]
-    fn watch_pending(&mut self, fetch: &mut BatchFetch) {
+    fn watch_pending<F: Fs>(&mut self, logs: &Logs<F>, fetch: &mut BatchFetch) {
         let mut last = None;
         for &index in &fetch.pending {
             if let Some(slot) = fetch.slots.get_mut(index)
                 && let Some(part) = &slot.part
-                && let Ok(key) = self.key_of_part(part, &mut last)
+                && let Ok(key) = Self::key_of_part(logs, part, &mut last)
             {
                 self.waiters
                     .fetches
@@ -175,8 +178,8 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    pub(super) fn key_of_part(
-        &self,
+    pub(super) fn key_of_part<F: Fs>(
+        logs: &Logs<F>,
         part: &FetchPart,
         last: &mut LastTopic,
     ) -> Result<PartitionKey, RequestError> {
@@ -186,15 +189,15 @@ impl<F: Fs> Store<F> {
             .as_ref()
             .is_some_and(|(name, _)| Rc::ptr_eq(name, &part.topic))
         {
-            *last = self
+            *last = logs
                 .topics
                 .find(topic)
                 .map(|id| (Rc::clone(&part.topic), id));
         }
-        let known = last.as_ref().and_then(|(_, id)| self.topics.get(*id));
+        let known = last.as_ref().and_then(|(_, id)| logs.topics.get(*id));
         match known.and_then(|topic| topic.partitions.get(part.partition as usize)) {
             Some(&key) => Ok(key),
-            None => Ok(self
+            None => Ok(logs
                 .find_partition(Target {
                     topic,
                     partition: Some(part.partition),
@@ -204,7 +207,12 @@ impl<F: Fs> Store<F> {
     }
 
     /// Counts what the changed partitions have gained. Returns whether the fetch should respond now.
-    fn has_min_bytes(&mut self, reader: Reader<'_>, fetch: &mut BatchFetch) -> bool {
+    fn has_min_bytes<F: Fs>(
+        &mut self,
+        logs: &mut Logs<F>,
+        reader: Reader<'_>,
+        fetch: &mut BatchFetch,
+    ) -> bool {
         let mut last = None;
         let budget = Budget::new(work::PHASE);
         let mut options = fetch.options;
@@ -218,12 +226,12 @@ impl<F: Fs> Store<F> {
             };
             slot.is_changed = false;
             let Some(part) = &slot.part else { continue };
-            let (key, offset) = (self.key_of_part(part, &mut last).ok(), part.offset);
+            let (key, offset) = (Self::key_of_part(logs, part, &mut last).ok(), part.offset);
             let gained = key.and_then(|key| {
                 self.waiters
                     .fetches
                     .watch(slot, key, (fetch.connection, index));
-                self.count_new_bytes(key, slot, options)
+                count_new_bytes(logs, key, slot, options)
             });
             fetch.bytes += gained.unwrap_or(0);
             fetch.is_ready = gained.is_none_or(|gained| {
@@ -231,68 +239,23 @@ impl<F: Fs> Store<F> {
                 gained > 0 && (is_full || fetch.bytes >= min_bytes)
             });
             if fetch.is_ready
-                && let Some(log) = key.and_then(|key| self.log(key))
+                && let Some(log) = key.and_then(|key| logs.log(key))
                 && log.needs_check(offset)
             {
-                fetch.replay = self.plan_replay(reader, fetch);
+                fetch.replay = self.plan_replay(logs, reader, fetch);
             }
         }
         fetch.is_ready
     }
 
-    /// The bytes that a slot has gained. `None` if waiting is pointless: it has an error, records so old that they have left memory, or as much as the fetch needs or can take.
-    fn count_new_bytes(
-        &mut self,
-        key: PartitionKey,
-        slot: &mut Slot,
-        options: FetchOptions,
-    ) -> Option<u64> {
-        let part = slot.part.as_ref()?;
-        self.check_range(key, part.offset).ok()?;
-        let log = &mut self.partitions.get_mut(key)?.log;
-        let end = log.read_end(options.isolation);
-        let (before, from) = slot.counted.unwrap_or((0, part.offset));
-        if from >= end {
-            return Some(0);
-        }
-        if options.size.min_bytes <= 1 {
-            return None;
-        }
-        let max_bytes = part.max_bytes.min(options.size.max_bytes);
-        if !log.prefetch(from, Prefetch::bytes(max_bytes), self.time.turn_start) {
-            return None;
-        }
-        let limits = BatchLimits {
-            max_bytes,
-            made_bytes: MEMORY_BYTES_MAX,
-            has_to: true,
-        };
-        let (found, _) = log
-            .counting(|log| log.read_batches_isolated(options.isolation, from, limits))
-            .ok()?;
-        let mut gained = found.piece.as_ref().map_or(0, Piece::len);
-        if before > 0 && matches!(found.piece, Some(Piece::Bytes(_))) {
-            // Converted records share one batch header in the response.
-            gained = gained.saturating_sub(HEAD_BYTES as u64);
-        }
-        slot.counted = Some((before + gained, end));
-        (!found.has_more && before + gained <= max_bytes.max(gained)).then_some(gained)
-    }
-
-    pub(in crate::broker) fn response_room(&self, reader: Reader<'_>, bytes: u64) -> Room {
-        Room {
-            bytes: reader.within_quota(bytes),
-            memory: reader.room().unwrap_or(MEMORY_BYTES_MAX),
-            files: self.context.files_per_response(),
-            work: Budget::new(work::PHASE),
-            loading: 0,
-            is_empty: true,
-        }
-    }
-
     /// Reads the pending partitions in order until the response is full.
-    fn read_pending(&mut self, reader: Reader<'_>, fetch: &mut BatchFetch) -> SlotResults {
-        let mut room = self.response_room(reader, fetch.options.size.max_bytes);
+    fn read_pending<F: Fs>(
+        &mut self,
+        logs: &mut Logs<F>,
+        reader: Reader<'_>,
+        fetch: &mut BatchFetch,
+    ) -> SlotResults {
+        let mut room = Room::new(logs, reader, fetch.options.size.max_bytes);
         let mut last = None;
         fetch.sort_pending();
         let mut results = SmallList::default();
@@ -301,32 +264,39 @@ impl<F: Fs> Store<F> {
                 continue;
             };
             let Some(part) = &slot.part else { continue };
-            let wanted = (part.offset, part.max_bytes);
-            let result = self.key_of_part(part, &mut last).and_then(|key| {
+            let (offset, max_bytes) = (part.offset, part.max_bytes);
+            let result = Self::key_of_part(logs, part, &mut last).and_then(|key| {
                 if fetch.options.is_session {
                     self.waiters
                         .fetches
                         .watch(slot, key, (fetch.connection, index));
                 }
-                self.read_partition(reader, key, wanted, fetch.options.isolation, &mut room)
+                let wanted = PartitionRead {
+                    key,
+                    offset,
+                    max_bytes,
+                };
+                self.read_partition(logs, reader, wanted, fetch.options.isolation, &mut room)
             });
             results.push((index, result));
         }
         results
     }
 
-    fn read_partition(
+    fn read_partition<F: Fs>(
         &mut self,
+        logs: &mut Logs<F>,
         reader: Reader<'_>,
-        key: PartitionKey,
-        (offset, max_bytes): (i64, u64),
+        wanted: PartitionRead,
         isolation: Isolation,
         room: &mut Room,
     ) -> Result<PartitionData, RequestError> {
-        let log = &mut self.written(key)?.log;
+        let (key, offset) = (wanted.key, wanted.offset);
+        let log = &mut logs.written(key)?.log;
         if let Err(error) = log.check_range(offset) {
-            self.note_refused_offset(reader.connection, key, offset);
-            return Err(self.explain_error(key, &error));
+            self.jumps
+                .note_refused_offset(logs, reader.connection, key, offset);
+            return Err(logs.explain_error(key, &error));
         }
         let mut data = PartitionData {
             has_more: offset < log.read_end(isolation),
@@ -335,20 +305,20 @@ impl<F: Fs> Store<F> {
             last_stable_offset: log.read_end(Isolation::Committed),
             ..PartitionData::default()
         };
-        let Some(limits) = room.limits(max_bytes).filter(|_| data.has_more) else {
+        let Some(limits) = room.limits(wanted.max_bytes).filter(|_| data.has_more) else {
             return Ok(data);
         };
-        if !self.prefetch(reader, key, offset, Prefetch::bytes(limits.max_bytes)) {
+        if !self.prefetch(logs, reader, key, offset, Prefetch::bytes(limits.max_bytes)) {
             room.loading += 1;
             data.is_loading = true;
             return Ok(data);
         }
-        let log = &mut self.written(key)?.log;
+        let log = &mut logs.written(key)?.log;
         let (found, aborted) = match log.read_batches_isolated(isolation, offset, limits) {
             Ok(found) => found,
             // The partition is healthy; a later fetch gets its records.
             Err(error) if error.is_out_of_descriptors() => return Ok(data),
-            Err(error) => return Err(self.explain_error(key, &error)),
+            Err(error) => return Err(logs.explain_error(key, &error)),
         };
         if log.wants_check_ahead() {
             self.queue_check_ahead(key);
@@ -360,7 +330,7 @@ impl<F: Fs> Store<F> {
         };
         room.add(&mut piece);
         if found.records > 0 {
-            self.count_out(key, found.records, piece.len());
+            logs.count_out(key, found.records, piece.len());
         }
         (data.piece, data.records, data.has_more) = (Some(piece), found.records, found.has_more);
         data.aborted = aborted;
@@ -368,7 +338,57 @@ impl<F: Fs> Store<F> {
     }
 }
 
+/// The bytes that a slot has gained. `None` if waiting is pointless: it has an error, records so old that they have left memory, or as much as the fetch needs or can take.
+fn count_new_bytes<F: Fs>(
+    logs: &mut Logs<F>,
+    key: PartitionKey,
+    slot: &mut Slot,
+    options: FetchOptions,
+) -> Option<u64> {
+    let part = slot.part.as_ref()?;
+    logs.check_range(key, part.offset).ok()?;
+    let log = &mut logs.partitions.get_mut(key)?.log;
+    let end = log.read_end(options.isolation);
+    let (before, from) = slot.counted.unwrap_or((0, part.offset));
+    if from >= end {
+        return Some(0);
+    }
+    if options.size.min_bytes <= 1 {
+        return None;
+    }
+    let max_bytes = part.max_bytes.min(options.size.max_bytes);
+    if !log.prefetch(from, Prefetch::bytes(max_bytes), logs.turn_start) {
+        return None;
+    }
+    let limits = BatchLimits {
+        max_bytes,
+        made_bytes: MEMORY_BYTES_MAX,
+        has_to: true,
+    };
+    let (found, _) = log
+        .counting(|log| log.read_batches_isolated(options.isolation, from, limits))
+        .ok()?;
+    let mut gained = found.piece.as_ref().map_or(0, Piece::len);
+    if before > 0 && matches!(found.piece, Some(Piece::Bytes(_))) {
+        // Converted records share one batch header in the response.
+        gained = gained.saturating_sub(HEAD_BYTES as u64);
+    }
+    slot.counted = Some((before + gained, end));
+    (!found.has_more && before + gained <= max_bytes.max(gained)).then_some(gained)
+}
+
 impl Room {
+    pub(in crate::broker) fn new<F: Fs>(logs: &Logs<F>, reader: Reader<'_>, bytes: u64) -> Self {
+        Self {
+            bytes: reader.within_quota(bytes),
+            memory: reader.room().unwrap_or(MEMORY_BYTES_MAX),
+            files: logs.context.files_per_response(),
+            work: Budget::new(work::PHASE),
+            loading: 0,
+            is_empty: true,
+        }
+    }
+
     /// The limits of the next read; `None` if the response is full.
     pub(in crate::broker) fn limits(&self, max_bytes: u64) -> Option<BatchLimits> {
         let max_bytes = max_bytes.min(self.bytes);

@@ -1,26 +1,24 @@
-//! Partitions for people who look into them: records that are searched, the steps of a lookup, segments with what becomes of them.
+//! Lookups for people who inspect a partition: searches for records, the steps of an offset lookup,
+//! and segments with their retention.
 //!
-//! Each call is bounded. Whoever wants more calls again, in another turn.
+//! Each call is bounded. A caller that wants more calls again in another turn.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use crate::api::{
-    Browsed, ConnectionId, CrcMode, ErrorCode, IndexRow, IndexRows, Now, OffsetSpec, PartitionKey,
-    PartitionOverview, RecordState, RequestError, RetentionOutlook, SegmentOverview, Stretch,
-    Target,
+    Browsed, CrcMode, ErrorCode, IndexRow, IndexRows, Now, OffsetSpec, PartitionOverview,
+    RecordState, RequestError, RetentionOutlook, SegmentOverview, Stretch, Target,
 };
 use crate::broker::errors;
+use crate::broker::logs::Logs;
 use crate::broker::read::reader::Reader;
-use crate::broker::store::Store;
 use crate::format::headers;
 use crate::fs::Fs;
 use crate::record::{Isolation, Record, Records, StoredRecord};
 use crate::storage::{Error, Log, ReadLimits};
 
-use super::waiters::Wait;
-
-/// What people look for in a record: its value, its key, and the name and value of each header, without the lengths that are stored between them.
+/// The parts of a record that a search matches: its value, its key, and the name and value of each
+/// header, without the lengths that are stored between them.
 pub fn contents<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r [u8]> {
     let headers = headers(record.headers).flat_map(|(name, value)| [Some(name), value]);
     [record.value, record.key]
@@ -29,7 +27,7 @@ pub fn contents<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r [u8]> {
         .flatten()
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     pub(in crate::broker) fn resolve_isolated(
         &mut self,
         isolation: Isolation,
@@ -77,7 +75,7 @@ impl<F: Fs> Store<F> {
         };
         if from < end || from > latest {
             let mut seen = Records::new();
-            // No more are below the end.
+            // No more records than this can lie below the end.
             let max_records = stretch.max_seen.min(end.abs_diff(from)).max(1);
             match log.read_range(
                 isolation,
@@ -92,7 +90,7 @@ impl<F: Fs> Store<F> {
                     browsed.take(&seen, end, most, is_wanted);
                 }
                 Err(Error::Corrupt(damage)) if damage.next > from => {
-                    self.stats.corrupt_records += 1;
+                    self.corrupt_records += 1;
                     browsed.lost = Some((stretch.from, damage.next));
                     browsed.next_offset = damage.next;
                 }
@@ -122,7 +120,7 @@ impl<F: Fs> Store<F> {
             Ok(_) => (end, true),
             Err(Error::OutOfRange { earliest, .. }) if start < earliest => (earliest, true),
             Err(Error::Corrupt(damage)) if damage.next > start => {
-                self.stats.corrupt_records += 1;
+                self.corrupt_records += 1;
                 (damage.next, true)
             }
             Err(error) => return Err(self.explain_error(key, &error)),
@@ -136,32 +134,10 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// Lets a connection wait until one of these partitions has more, or its time is over: then `Broker::next_ready` names it, and it looks again.
+    /// At most `max` entries of a segment's index, evenly spaced.
     ///
     /// # Errors
-    /// No such partition.
-    pub(in crate::broker) fn await_records(
-        &mut self,
-        connection: ConnectionId,
-        topic: &[u8],
-        partitions: impl Iterator<Item = u32>,
-        until: Duration,
-    ) -> Result<(), RequestError> {
-        let keys = partitions.map(|number| {
-            let partition = Some(number);
-            let found = self.find_partition(Target { topic, partition });
-            found.map(|(key, _)| key)
-        });
-        let keys = keys.collect::<Result<Vec<PartitionKey>, RequestError>>()?;
-        self.waiters.check_room(keys.len())?;
-        self.waiters.park(connection, Wait::News(keys), Some(until));
-        Ok(())
-    }
-
-    /// At most `max` rows of a segment's index, evenly over all of it.
-    ///
-    /// # Errors
-    /// No such partition or segment, or a failure of the disk.
+    /// The partition or segment does not exist, or the disk fails.
     pub(in crate::broker) fn index_rows(
         &mut self,
         target: Target<'_>,
@@ -176,10 +152,10 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// The rows at which the search for an offset looks in a segment's index.
+    /// The entries of a segment's index that the search for an offset visits.
     ///
     /// # Errors
-    /// No such partition, or a failure of the disk.
+    /// The partition does not exist, or the disk fails.
     pub(in crate::broker) fn index_probes(
         &mut self,
         target: Target<'_>,
@@ -189,10 +165,11 @@ impl<F: Fs> Store<F> {
         self.ask_log(target, |log| log.index_probes(segment, offset))
     }
 
-    /// The row of a segment's time index that leads to a time, from 1, and how many rows there are; `None` where no row is that late.
+    /// The position of the time index entry that leads to a time, counted from 1, and the number of
+    /// entries. `None` if no entry is that late.
     ///
     /// # Errors
-    /// No such partition, or a failure of the disk.
+    /// The partition does not exist, or the disk fails.
     pub(in crate::broker) fn time_row(
         &mut self,
         target: Target<'_>,
@@ -202,10 +179,10 @@ impl<F: Fs> Store<F> {
         self.ask_log(target, |log| log.time_row(segment, timestamp))
     }
 
-    /// The first segment of a partition behind that one, or the first of all; `None` behind the last.
+    /// The segment after `base`, or the first if that is `None`. Returns `None` after the last.
     ///
     /// # Errors
-    /// No such partition, or a failure of the disk.
+    /// The partition does not exist, or the disk fails.
     pub(in crate::broker) fn segment_after(
         &mut self,
         target: Target<'_>,
@@ -221,10 +198,10 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// What retention takes next of a partition.
+    /// What retention deletes next from a partition.
     ///
     /// # Errors
-    /// No such partition, or a failure of the disk.
+    /// The partition does not exist, or the disk fails.
     pub(in crate::broker) fn retention_outlook(
         &mut self,
         target: Target<'_>,
@@ -232,10 +209,10 @@ impl<F: Fs> Store<F> {
         self.ask_log(target, Log::retention_outlook)
     }
 
-    /// A partition, with what went through it.
+    /// A partition's state and traffic.
     ///
     /// # Errors
-    /// No such partition.
+    /// The partition does not exist.
     pub(in crate::broker) fn partition_overview(
         &self,
         target: Target<'_>,
@@ -251,7 +228,7 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// The timestamp of the first record from an offset on; `None` where there is none that can be read.
+    /// The timestamp of the first record at or after an offset. `None` if none can be read.
     pub(in crate::broker) fn timestamp_at(
         &mut self,
         target: Target<'_>,
@@ -273,7 +250,7 @@ impl<F: Fs> Store<F> {
 }
 
 impl Browsed {
-    /// Takes what is wanted of the records below `end`, and stops behind the last that may be given.
+    /// Adds the wanted records below `end`, and stops once it has `most`.
     fn take(
         &mut self,
         seen: &Records,

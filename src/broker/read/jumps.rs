@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, FetchPart, PartitionKey};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::Log;
 
@@ -32,68 +32,68 @@ pub(in crate::broker) struct Jumps {
     expires: Duration,
 }
 
-impl<F: Fs> Store<F> {
+impl Jumps {
     /// Notes a fetch of an offset that is out of range.
     #[cold]
-    pub(super) fn note_refused_offset(
+    pub(super) fn note_refused_offset<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         connection: ConnectionId,
         key: PartitionKey,
         offset: i64,
     ) {
-        let is_deleted = self
+        let is_deleted = logs
             .log(key)
             .is_some_and(|log| (0..log.log_start_offset()).contains(&offset));
-        let jumps = &mut self.waiters.fetches.jumps;
-        if jumps.expires < self.last_heard {
-            *jumps = Jumps::default();
+        if self.expires < logs.last_heard {
+            *self = Self::default();
         }
-        if is_deleted && jumps.refused.len() < ENTRIES_MAX {
-            jumps.refused.insert((connection, key), offset);
-            jumps.expires = self.last_heard + LIFETIME;
+        if is_deleted && self.refused.len() < ENTRIES_MAX {
+            self.refused.insert((connection, key), offset);
+            self.expires = logs.last_heard + LIFETIME;
         }
     }
 
     /// Compares the offsets of a fetch with those that the connection was refused. Returns whether it resumes such a partition.
     #[inline]
-    pub(in crate::broker) fn note_jumps(
+    pub(in crate::broker) fn note_jumps<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         connection: ConnectionId,
         changes: &[(usize, Option<FetchPart>)],
         now: Duration,
     ) -> bool {
-        let jumps = &self.waiters.fetches.jumps;
         let mut resumes = false;
-        if !jumps.refused.is_empty() && now <= jumps.expires {
+        if !self.refused.is_empty() && now <= self.expires {
             for part in changes.iter().filter_map(|(_, part)| part.as_ref()) {
-                resumes |= self.note_jump(connection, part, now).is_some();
+                resumes |= self.note_jump(logs, connection, part, now).is_some();
             }
         }
         resumes
     }
 
     #[cold]
-    fn note_jump(
+    fn note_jump<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         connection: ConnectionId,
         part: &FetchPart,
         now: Duration,
     ) -> Option<()> {
-        let key = self.partition_key(&part.topic, part.partition)?;
-        let log = self
+        let key = logs.partition_key(&part.topic, part.partition)?;
+        let log = logs
             .log(key)
             .filter(|log| log.check_range(part.offset).is_ok());
         let earliest = log.map(Log::log_start_offset)?;
-        let jumps = &mut self.waiters.fetches.jumps;
-        let from = jumps.refused.remove(&(connection, key))?;
-        if part.offset > earliest && jumps.found.len() < ENTRIES_MAX {
+        let from = self.refused.remove(&(connection, key))?;
+        if part.offset > earliest && self.found.len() < ENTRIES_MAX {
             let jump = Jump {
                 at: now,
                 from,
                 earliest,
                 to: part.offset,
             };
-            jumps.found.insert((connection, key), jump);
+            self.found.insert((connection, key), jump);
         }
         Some(())
     }

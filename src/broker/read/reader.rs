@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use super::waiters::Parked;
-use crate::api::{ConnectionId, CrcMode, PartitionKey};
-use crate::broker::store::Store;
+use super::Readers;
+use super::waiters::{Parked, Wait};
+use crate::api::{ConnectionId, PartitionKey, RequestError, Target};
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
-use crate::record::{Isolation, Records};
+use crate::record::Isolation;
 use crate::storage::Prefetch;
 
 /// The interval at which a reader checks whether its records have arrived from the disk.
@@ -89,81 +90,36 @@ impl Reader<'_> {
     }
 }
 
-impl<F: Fs> Store<F> {
+impl Readers {
     /// Whether a read may run without blocking on the disk. If not, its bytes are being loaded: the reader must wait, and is woken to ask again.
     #[inline]
-    pub(in crate::broker) fn prefetch(
+    pub(in crate::broker) fn prefetch<F: Fs>(
         &mut self,
+        logs: &mut Logs<F>,
         reader: Reader<'_>,
         key: PartitionKey,
         offset: i64,
         read: Prefetch,
     ) -> bool {
         // A user of the library expects its response at once.
-        let is_ready = !reader.takes_parts() || self.prefetch_log(key, offset, read);
+        let is_ready = !reader.takes_parts() || logs.prefetch_log(key, offset, read);
         if !is_ready {
             self.waiters
-                .retry_by(reader.connection, self.time.turn_start + PREFETCH_POLL);
+                .retry_by(reader.connection, logs.turn_start + PREFETCH_POLL);
         }
         is_ready
     }
 
-    /// As [`Self::prefetch`], without the wakeup.
-    #[inline]
-    pub(in crate::broker) fn prefetch_log(
-        &mut self,
-        key: PartitionKey,
-        offset: i64,
-        read: Prefetch,
-    ) -> bool {
-        let partition = self.partitions.get_mut(key);
-        partition.is_none_or(|partition| partition.log.prefetch(offset, read, self.time.turn_start))
-    }
-
-    /// Whether a read of decoded records may run now. A read is delayed rather than shortened, so its result does not depend on the load.
-    pub(in crate::broker) fn has_memory_to_read(
-        &mut self,
-        reader: Reader<'_>,
-        key: PartitionKey,
-        offset: i64,
-        max_records: u64,
-    ) -> bool {
-        let Some(room) = reader.room() else {
-            return true;
-        };
-        let Ok(partition) = self.written(key) else {
-            return true;
-        };
-        let (log, mut records) = (&mut partition.log, Records::new());
-        let limits = (max_records, room);
-        let Ok(read) = log.read_isolated(
-            Isolation::Uncommitted,
-            offset,
-            limits,
-            CrcMode::Skip,
-            &mut records,
-        ) else {
-            return true;
-        };
-        let is_all =
-            records.len() as u64 >= max_records || read.next_offset >= log.high_watermark();
-        let bytes = if is_all {
-            records.payload_bytes() as u64
-        } else {
-            u64::MAX
-        };
-        reader.admits(bytes)
-    }
-
     /// After a read that only skipped offsets up to `offset`: if more follow, the reader continues after the others. Returns whether it does.
-    pub(in crate::broker) fn continue_skipping(
+    pub(in crate::broker) fn continue_skipping<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         reader: Reader<'_>,
         key: PartitionKey,
         offset: i64,
     ) -> bool {
         let isolation = reader.isolation;
-        let has_more = self
+        let has_more = logs
             .log(key)
             .is_some_and(|log| offset < log.read_end(isolation));
         if has_more {
@@ -173,12 +129,39 @@ impl<F: Fs> Store<F> {
     }
 
     /// The same for a READ or FETCH, given its state before and after an attempt.
-    pub(super) fn continue_parked(&mut self, reader: Reader<'_>, before: Parked, after: Parked) {
-        if let Parked::Read { at: from, .. } | Parked::Fetch { at: from, .. } = before
-            && let Parked::Read { at, .. } | Parked::Fetch { at, .. } = after
+    pub(super) fn continue_parked<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        reader: Reader<'_>,
+        before: Parked,
+        after: Parked,
+    ) {
+        if let Some(from) = before.position()
+            && let Some(at) = after.position()
             && at.offset > from.offset
         {
-            self.continue_skipping(reader, at.key, at.offset);
+            self.continue_skipping(logs, reader, at.key, at.offset);
         }
+    }
+
+    /// Parks a connection until one of these partitions has new records, or until the deadline.
+    /// `Broker::next_ready` then returns it, and it reads again. Fails for an unknown partition.
+    pub(in crate::broker) fn await_records<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        connection: ConnectionId,
+        topic: &[u8],
+        partitions: impl Iterator<Item = u32>,
+        until: Duration,
+    ) -> Result<(), RequestError> {
+        let keys = partitions.map(|number| {
+            let partition = Some(number);
+            let found = logs.find_partition(Target { topic, partition });
+            found.map(|(key, _)| key)
+        });
+        let keys = keys.collect::<Result<Vec<PartitionKey>, RequestError>>()?;
+        self.waiters.check_room(keys.len())?;
+        self.waiters.park(connection, Wait::News(keys), Some(until));
+        Ok(())
     }
 }

@@ -7,11 +7,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::Readers;
 use super::batch_fetch::{BatchFetch, PartitionRead, Replay};
 use super::batches::LOADING_MAX;
 use super::reader::Reader;
 use crate::api::Now;
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::Prefetch;
 use crate::work::Budget;
@@ -22,11 +23,12 @@ const WAIT_MAX: Duration = Duration::from_millis(30);
 /// The lookups of more partitions would not fit the work budget of a response.
 const PARTITIONS_MAX: u64 = 256;
 
-impl<F: Fs> Store<F> {
+impl Readers {
     /// `None` if the fetch is small, or also has recent records, which must not be delayed.
     #[inline(never)]
-    pub(super) fn plan_replay(
+    pub(super) fn plan_replay<F: Fs>(
         &self,
+        logs: &Logs<F>,
         reader: Reader<'_>,
         fetch: &mut BatchFetch,
     ) -> Option<Box<Replay>> {
@@ -35,15 +37,15 @@ impl<F: Fs> Store<F> {
             return None;
         }
         fetch.sort_pending();
-        let partitions_max = self.context.files_per_response().min(PARTITIONS_MAX);
+        let partitions_max = logs.context.files_per_response().min(PARTITIONS_MAX);
         let (mut unchecked, mut last) = (VecDeque::new(), None);
         let slots = fetch
             .pending
             .iter()
             .filter_map(|&index| fetch.slots.get(index));
         for part in slots.filter_map(|slot| slot.part.as_ref()) {
-            if let Ok(key) = self.key_of_part(part, &mut last)
-                && let Some(log) = self.log(key)
+            if let Ok(key) = Self::key_of_part(logs, part, &mut last)
+                && let Some(log) = logs.log(key)
                 && part.offset < log.read_end(fetch.options.isolation)
             {
                 if !log.needs_check(part.offset) {
@@ -60,13 +62,14 @@ impl<F: Fs> Store<F> {
         }
         let wanted = unchecked.iter().map(|read| read.max_bytes).sum();
         let room = reader.within_quota(fetch.options.size.max_bytes.min(wanted));
-        (room > self.reads.replay_turn_bytes as u64).then(|| Box::new(Replay { unchecked, room }))
+        (room > self.replay_turn_bytes as u64).then(|| Box::new(Replay { unchecked, room }))
     }
 
     /// Runs this turn's checks. Returns whether the fetch waits for more; it is then woken again.
     #[inline(never)]
-    pub(super) fn continue_replay(
+    pub(super) fn continue_replay<F: Fs>(
         &mut self,
+        logs: &mut Logs<F>,
         reader: Reader<'_>,
         fetch: &mut BatchFetch,
         now: Now,
@@ -76,7 +79,7 @@ impl<F: Fs> Store<F> {
             return false;
         };
         // Each byte is charged for its read and for its checksum.
-        let budget = Budget::new(2 * self.reads.replay_turn_bytes);
+        let budget = Budget::new(2 * self.replay_turn_bytes);
         // The partitions that wait for the disk stay at the front.
         let mut loading = 0;
         while replay.room > 0
@@ -88,11 +91,17 @@ impl<F: Fs> Store<F> {
                 return true;
             }
             let max_bytes = read.max_bytes.min(replay.room);
-            if !self.prefetch(reader, read.key, read.offset, Prefetch::bytes(max_bytes)) {
+            if !self.prefetch(
+                logs,
+                reader,
+                read.key,
+                read.offset,
+                Prefetch::bytes(max_bytes),
+            ) {
                 loading += 1;
                 continue;
             }
-            let checked = self.written(read.key).map_or(Some(0), |partition| {
+            let checked = logs.written(read.key).map_or(Some(0), |partition| {
                 partition
                     .log
                     .check_before_read(read.offset, max_bytes, budget)

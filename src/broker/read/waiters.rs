@@ -47,22 +47,39 @@ pub(in crate::broker) struct Queued {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::broker) enum Parked {
     /// READ, until there is a record.
-    Read {
-        at: Position,
-        limits: ReadLimits,
-        crc: CrcMode,
-    },
+    Read(ParkedRead),
     /// FETCH, until there are so many bytes.
-    Fetch {
-        at: Position,
-        portion: Portion,
-        /// The bytes found so far, and the offset after them.
-        counted: (u64, i64),
-    },
+    Fetch(ParkedFetch),
     /// SYNC, until this round is over.
     Sync { round: u64 },
     /// CREATE or PARTITIONS, until all partitions are made.
     Made { number: u64 },
+}
+
+impl Parked {
+    /// Where a READ or FETCH continues.
+    pub(super) fn position(&self) -> Option<Position> {
+        match self {
+            Self::Read(read) => Some(read.at),
+            Self::Fetch(fetch) => Some(fetch.at),
+            Self::Sync { .. } | Self::Made { .. } => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct ParkedRead {
+    pub(super) at: Position,
+    pub(super) limits: ReadLimits,
+    pub(super) crc: CrcMode,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct ParkedFetch {
+    pub(super) at: Position,
+    pub(super) portion: Portion,
+    /// The bytes found so far, and the offset after them.
+    pub(super) counted: (u64, i64),
 }
 
 /// A connection that waits.
@@ -82,7 +99,9 @@ impl Waiter {
     #[inline]
     fn keys(&self) -> Vec<(PartitionKey, usize)> {
         match &self.wait {
-            Wait::Parked(Parked::Read { at, .. } | Parked::Fetch { at, .. }) => vec![(at.key, 0)],
+            Wait::Parked(
+                Parked::Read(ParkedRead { at, .. }) | Parked::Fetch(ParkedFetch { at, .. }),
+            ) => vec![(at.key, 0)],
             Wait::Queued(_)
             | Wait::Batches
             | Wait::Member(_)

@@ -7,10 +7,10 @@
 //! - A transactional commit names no member. See `producers.rs`.
 //! - A group has lost its only commits, and starts at `latest`. See `latest.rs`.
 
-use super::{ENTRIES_MAX, WATCH_MS};
+use super::{ENTRIES_MAX, RollbackState, WATCH_MS, since_return_ms};
 use crate::api::{ConnectionId, Now};
 use crate::broker::groups::NAME_BYTES_MAX;
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::data_dir::rollback::{ClientRole, EvictedGroup, EvictedMember, Rollback};
 
@@ -24,59 +24,27 @@ pub(super) const RECONNECT_MS: i64 = 30_000;
 /// The evicted members that one group remembers. The first that rejoins fences all others.
 const MEMBERS_MAX: usize = 32;
 
-impl<F: Fs> Store<F> {
-    /// Takes over the groups that have not recovered from an `earlier` rollback.
-    pub(super) fn next_rollback(&self, earlier: Option<Rollback>, now: Now) -> Rollback {
-        let mut next = Rollback {
-            time_ms: now.wall_ms,
-            leader_epoch: self.leader_epoch(),
-            reset_epoch: self.leader_epoch(),
-            ..Rollback::default()
-        };
-        if let Some(earlier) = earlier {
-            let is_recent = self.since_return_ms(&earlier) < REJOIN_MS;
-            if self.context.idle_ms(earlier.time_ms) < WATCH_MS {
-                next.clients = earlier.clients;
-                next.clients.retain(|it| it.0 == ClientRole::LateGroup);
-                next.reset_commands = earlier.reset_commands;
-            }
-            next.groups = earlier.groups;
-            next.groups.retain(|_, group| self.expects_members(group));
-            for group in next.groups.values_mut() {
-                (group.has_rejoined, group.is_new) = (false, false);
-            }
-            if !next.groups.is_empty() || is_recent {
-                next.reset_epoch = earlier.reset_epoch;
-            }
-        }
-        next
-    }
-
-    fn expects_members(&self, group: &EvictedGroup) -> bool {
-        let limit_ms = if group.has_rejoined {
-            REJOIN_MS
-        } else {
-            WATCH_MS
-        };
-        self.context.idle_ms(group.time_ms) < limit_ms
-    }
-
+impl RollbackState {
     /// Whether members from before the rollback may still return. `None` is any unknown group.
-    pub(in crate::broker) fn is_rejoining(&self, name: Option<&str>) -> bool {
-        self.recent_rollback().is_some_and(|latest| {
+    pub(in crate::broker) fn is_rejoining<F: Fs>(
+        &self,
+        logs: &Logs<F>,
+        name: Option<&str>,
+    ) -> bool {
+        self.recent_rollback(logs).is_some_and(|latest| {
             let group = name.and_then(|name| latest.groups.get(name));
-            self.since_return_ms(latest) < REJOIN_MS
-                || group.is_some_and(|group| self.expects_members(group))
+            since_return_ms(logs, latest) < REJOIN_MS
+                || group.is_some_and(|group| expects_members(logs, group))
         })
     }
 
     pub(in crate::broker) fn evicted_group(&self, name: &str) -> Option<&EvictedGroup> {
-        self.rollback.file.latest.as_ref()?.groups.get(name)
+        self.file.latest.as_ref()?.groups.get(name)
     }
 
     /// Adds the group if there is room.
     fn group_entry(&mut self, name: &str) -> Option<&mut EvictedGroup> {
-        let groups = &mut self.rollback.file.latest.as_mut()?.groups;
+        let groups = &mut self.file.latest.as_mut()?.groups;
         if groups.len() < ENTRIES_MAX && name.len() <= NAME_BYTES_MAX {
             return Some(groups.entry(name.to_owned()).or_default());
         }
@@ -109,13 +77,14 @@ impl<F: Fs> Store<F> {
                     connection,
                 },
             );
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
     }
 
     /// Whether the client is an evicted member of a group that has not rejoined.
-    pub(in crate::broker) fn is_evicted_member(
+    pub(in crate::broker) fn is_evicted_member<F: Fs>(
         &self,
+        logs: &Logs<F>,
         name: &str,
         (client, ConnectionId(connection)): (u64, ConnectionId),
     ) -> bool {
@@ -123,22 +92,64 @@ impl<F: Fs> Store<F> {
             group.members.iter().any(|member| {
                 member.connection == Some(connection)
                     || member.client == client
-                        && self.context.idle_ms(member.time_ms) < RECONNECT_MS
+                        && logs.context.idle_ms(member.time_ms) < RECONNECT_MS
             })
         })
     }
 
     /// A group with members has fetched its offsets.
-    pub(in crate::broker) fn note_rejoin(&mut self, name: &str, now: Now) {
-        let rollback_ms = self.recent_rollback().map_or(0, |latest| latest.time_ms);
+    pub(in crate::broker) fn note_rejoin<F: Fs>(&mut self, logs: &Logs<F>, name: &str, now: Now) {
+        let rollback_ms = self
+            .recent_rollback(logs)
+            .map_or(0, |latest| latest.time_ms);
         let is_new = self.evicted_group(name).is_none();
         if let Some(group) = self.group_entry(name) {
             group.members.clear();
             if !std::mem::replace(&mut group.has_rejoined, true) {
                 group.is_new = is_new;
                 group.time_ms = if is_new { rollback_ms } else { now.wall_ms };
-                self.rollback.is_dirty |= !is_new;
+                self.is_dirty |= !is_new;
             }
         }
     }
+}
+
+/// Takes over the groups that have not recovered from an `earlier` rollback.
+pub(super) fn next_rollback<F: Fs>(
+    logs: &Logs<F>,
+    earlier: Option<Rollback>,
+    now: Now,
+) -> Rollback {
+    let mut next = Rollback {
+        time_ms: now.wall_ms,
+        leader_epoch: logs.leader_epoch(),
+        reset_epoch: logs.leader_epoch(),
+        ..Rollback::default()
+    };
+    if let Some(earlier) = earlier {
+        let is_recent = since_return_ms(logs, &earlier) < REJOIN_MS;
+        if logs.context.idle_ms(earlier.time_ms) < WATCH_MS {
+            next.clients = earlier.clients;
+            next.clients.retain(|it| it.0 == ClientRole::LateGroup);
+            next.reset_commands = earlier.reset_commands;
+        }
+        next.groups = earlier.groups;
+        next.groups.retain(|_, group| expects_members(logs, group));
+        for group in next.groups.values_mut() {
+            (group.has_rejoined, group.is_new) = (false, false);
+        }
+        if !next.groups.is_empty() || is_recent {
+            next.reset_epoch = earlier.reset_epoch;
+        }
+    }
+    next
+}
+
+fn expects_members<F: Fs>(logs: &Logs<F>, group: &EvictedGroup) -> bool {
+    let limit_ms = if group.has_rejoined {
+        REJOIN_MS
+    } else {
+        WATCH_MS
+    };
+    logs.context.idle_ms(group.time_ms) < limit_ms
 }

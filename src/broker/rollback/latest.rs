@@ -4,9 +4,9 @@
 //! queues and line-protocol groups, so while clients return, they begin at the restored end. A
 //! Kafka consumer looks up the end itself and must get the true one, so its group is only reported.
 
-use super::{ENTRIES_MAX, hash};
+use super::{ENTRIES_MAX, RollbackState, hash};
 use crate::api::{Now, PartitionKey};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::work;
 
@@ -14,70 +14,78 @@ use crate::work;
 /// consumers of several groups can look like one client.
 const LOOKUP_MS: i64 = 30_000;
 
-impl<F: Fs> Store<F> {
-    pub(super) fn rollback_end(&self, key: PartitionKey) -> Option<i64> {
-        let (latest, log) = (self.recent_rollback()?, self.log(key)?);
+impl RollbackState {
+    pub(super) fn rollback_end<F: Fs>(&self, logs: &Logs<F>, key: PartitionKey) -> Option<i64> {
+        let (latest, log) = (self.recent_rollback(logs)?, logs.log(key)?);
         let offset = log.epochs.start_of(latest.reset_epoch).unwrap_or(0);
         Some(offset.max(log.log_start_offset()))
     }
 
     /// Notes that a queue or line-protocol group starts at `latest`. Returns an earlier start.
-    pub(in crate::broker) fn note_group_start(
+    pub(in crate::broker) fn note_group_start<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         group: &str,
         key: PartitionKey,
     ) -> Option<i64> {
-        if self.is_rejoining(Some(group)) {
-            return self.rollback_end(key);
+        if self.is_rejoining(logs, Some(group)) {
+            return self.rollback_end(logs, key);
         }
-        self.report_skip(group, key, self.log(key)?.log_end_offset());
+        self.report_skip(logs, group, key, logs.log(key)?.log_end_offset());
         None
     }
 
     /// A member has found no committed offset. Its next request, `ListOffsets`, names no group.
-    pub(in crate::broker) fn expect_lookups(
+    pub(in crate::broker) fn expect_lookups<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         group: &str,
         client: u64,
         places: &[(&str, u32)],
         now: Now,
     ) {
-        let Some(latest) = &mut self.rollback.file.latest else {
+        let Some(latest) = &mut self.file.latest else {
             return;
         };
         let lookups = &mut latest.lookups;
         if lookups.len() + places.len() > ENTRIES_MAX {
-            lookups.retain(|&(_, time_ms, _)| self.context.idle_ms(time_ms) < LOOKUP_MS);
+            lookups.retain(|&(_, time_ms, _)| logs.context.idle_ms(time_ms) < LOOKUP_MS);
         }
         let room = ENTRIES_MAX.saturating_sub(lookups.len());
         for place in places.iter().take(room) {
             lookups.insert((hash((client, place)), now.wall_ms, group.to_owned()));
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
         // Their lookups would go unnoticed.
         for &(topic, partition) in places.iter().skip(room) {
-            if let Some(key) = self.partition_key(topic, partition)
-                && let Some(log) = self.log(key)
+            if let Some(key) = logs.partition_key(topic, partition)
+                && let Some(log) = logs.log(key)
             {
-                self.report_skip(group, key, log.log_end_offset());
+                self.report_skip(logs, group, key, log.log_end_offset());
             }
         }
     }
 
     /// Reports the groups for which this client may be about to start at `end`.
-    pub(in crate::broker) fn note_end_lookup(&mut self, client: u64, key: PartitionKey, end: i64) {
-        let Some(latest) = self.recent_rollback() else {
+    pub(in crate::broker) fn note_end_lookup<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        client: u64,
+        key: PartitionKey,
+        end: i64,
+    ) {
+        let Some(latest) = self.recent_rollback(logs) else {
             return;
         };
-        let id = hash((client, self.place(key)));
+        let id = hash((client, logs.place(key)));
         let lookups = (id, i64::MIN, String::new())..(id, i64::MAX, String::new());
         let groups: Vec<String> = (latest.lookups.range(lookups).rev())
-            .take_while(|(_, time_ms, _)| self.context.idle_ms(*time_ms) < LOOKUP_MS)
+            .take_while(|(_, time_ms, _)| logs.context.idle_ms(*time_ms) < LOOKUP_MS)
             .map(|(_, _, group)| group.clone())
             .collect();
         work::charge(groups.len() * work::ITEM);
         for group in groups {
-            self.report_skip(&group, key, end);
+            self.report_skip(logs, &group, key, end);
         }
     }
 }

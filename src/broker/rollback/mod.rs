@@ -4,6 +4,11 @@
 //! The coordinators evict all members and fence transactional producers while they load. Only when
 //! that is synced does the file `rollback` get the new boot id, so an interrupted start is repeated.
 //! The logs let idempotent producers skip their lost batches (`storage/log/producers.rs`).
+//!
+//! [`RollbackState`] owns what the broker knows of the latest rollback and of the clients that have
+//! returned since. Its methods only read the logs. This file detects and stores a rollback. Then
+//! read `groups.rs`, which lists the ways to skip records, `producers.rs` and `latest.rs` for two of
+//! them, and `report.rs` for the warnings.
 
 mod groups;
 mod latest;
@@ -15,13 +20,14 @@ use std::time::Duration;
 
 use super::Broker;
 use super::hash::hash;
-use super::store::Store;
 use crate::api::Now;
+use crate::broker::logs::Logs;
 use crate::clock::Clock;
 use crate::fs::{Fs, may_be_transient};
 use crate::storage::data_dir::random_id;
 use crate::storage::data_dir::rollback::{ROLLBACK, Rollback, RollbackFile, UnsyncedRun};
 use crate::storage::{Error, FsyncPolicy};
+use groups::next_rollback;
 
 /// For this much uptime after a rollback, the broker watches for clients from before it.
 const WATCH_MS: i64 = 24 * 3_600_000;
@@ -59,11 +65,17 @@ pub(super) struct RollbackState {
     late_starts: HashSet<u64>,
 }
 
-impl<F: Fs> Store<F> {
+impl RollbackState {
     /// Decides whether this start is a rollback. Call it once the leader epoch has begun.
-    pub(super) fn detect_rollback(&mut self, is_clean: bool, now: Now) -> Result<(), Error> {
-        let mut file = self.read_rollback()?;
-        let (boot_id, fsync) = (self.fs.boot_id(), self.settings.fsync);
+    pub(super) fn detect<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        is_restoring: bool,
+        is_clean: bool,
+        now: Now,
+    ) -> Result<(), Error> {
+        let mut file = read_rollback(logs)?;
+        let (boot_id, fsync) = (logs.fs.boot_id(), logs.settings.fsync);
         if boot_id.is_none() && fsync != FsyncPolicy::Always {
             log::warn!(
                 "the machine's boot id cannot be read, so a power cut cannot be told from a kill; under systemd, remove ProcSubset=pid from the unit"
@@ -72,11 +84,11 @@ impl<F: Fs> Store<F> {
         let crashed = file.unsynced.as_ref().filter(|_| !is_clean);
         let power_cut = crashed.filter(|run| boot_id.is_none() || run.boot_id != boot_id);
         // Every other policy syncs transactions. Without both ids, this may have been a kill.
-        let has_lost_transactions = self.is_restoring
+        let has_lost_transactions = is_restoring
             || power_cut
                 .is_some_and(|run| run.syncs_never && run.boot_id.is_some() && boot_id.is_some());
-        let is_writable = !self.data_dir.is_read_only();
-        let reason = if self.is_restoring {
+        let is_writable = !logs.data_dir.is_read_only();
+        let reason = if is_restoring {
             Some("a backup was restored")
         } else {
             power_cut.map(|_| "a power cut may have lost writes")
@@ -84,37 +96,22 @@ impl<F: Fs> Store<F> {
         if let Some(reason) = reason {
             log::info!("{reason}, so the members of all groups must rejoin");
             let shift = (has_lost_transactions && is_writable).then(random_id);
-            self.rollback.pending = Some(Pending {
+            self.pending = Some(Pending {
                 reason,
                 producer_id_shift: shift.transpose()?,
             });
-            self.rollback.is_unrecorded = true;
-            file.latest = Some(self.next_rollback(file.latest, now));
+            self.is_unrecorded = true;
+            file.latest = Some(next_rollback(logs, file.latest, now));
         }
         let unsynced = (fsync != FsyncPolicy::Always).then_some(UnsyncedRun {
             boot_id,
             syncs_never: fsync == FsyncPolicy::Never,
         });
-        self.rollback.is_dirty = is_writable && (reason.is_some() || unsynced != file.unsynced);
+        self.is_dirty = is_writable && (reason.is_some() || unsynced != file.unsynced);
         let epoch = file.latest.as_ref().map(|latest| latest.leader_epoch);
-        self.context.rollback_epoch.set(epoch);
-        (self.rollback.file, self.rollback.run) = (file, unsynced);
+        logs.context.rollback_epoch.set(epoch);
+        (self.file, self.run) = (file, unsynced);
         Ok(())
-    }
-
-    /// A damaged file stands for a run with an unknown boot id.
-    fn read_rollback(&self) -> Result<RollbackFile, Error> {
-        self.data_dir.read_rollback().or_else(|error| {
-            let path = self.settings.data_dir.join(ROLLBACK);
-            if may_be_transient(&error) {
-                return Err(Error::io("read", &path)(error));
-            }
-            log::error!("{} is replaced: {error}", path.display());
-            Ok(RollbackFile {
-                unsynced: Some(UnsyncedRun::default()),
-                latest: None,
-            })
-        })
     }
 
     /// Notes an append of a client. The first can come long after the start, such as when the
@@ -122,34 +119,49 @@ impl<F: Fs> Store<F> {
     /// wait, which would otherwise last until it has caught up.
     #[inline]
     pub(super) fn note_client_append(&mut self, now: Now) {
-        if let Some(latest) = &mut self.rollback.file.latest
+        if let Some(latest) = &mut self.file.latest
             && latest.returned_ms.is_none_or(|ms| ms > now.wall_ms)
         {
             latest.returned_ms = Some(now.wall_ms);
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
     }
 
     /// Notes a client from before the rollback. Appends before the first may have been a test.
     pub(super) fn note_survivor(&mut self, now: Now) {
-        if let Some(latest) = &mut self.rollback.file.latest
+        if let Some(latest) = &mut self.file.latest
             && !std::mem::replace(&mut latest.has_survivors, true)
         {
             latest.returned_ms = latest.returned_ms.and(Some(now.wall_ms));
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
     }
 
-    fn since_return_ms(&self, rollback: &Rollback) -> i64 {
-        let returned_ms = rollback.returned_ms;
-        returned_ms.map_or(0, |time_ms| self.context.idle_ms(time_ms))
-    }
-
     /// The latest rollback, for [`WATCH_MS`].
-    pub(super) fn recent_rollback(&self) -> Option<&Rollback> {
-        let latest = self.rollback.file.latest.as_ref();
-        latest.filter(|latest| self.context.idle_ms(latest.time_ms) < WATCH_MS)
+    pub(super) fn recent_rollback<F: Fs>(&self, logs: &Logs<F>) -> Option<&Rollback> {
+        let latest = self.file.latest.as_ref();
+        latest.filter(|latest| logs.context.idle_ms(latest.time_ms) < WATCH_MS)
     }
+}
+
+/// A damaged file stands for a run with an unknown boot id.
+fn read_rollback<F: Fs>(logs: &Logs<F>) -> Result<RollbackFile, Error> {
+    logs.data_dir.read_rollback().or_else(|error| {
+        let path = logs.settings.data_dir.join(ROLLBACK);
+        if may_be_transient(&error) {
+            return Err(Error::io("read", &path)(error));
+        }
+        log::error!("{} is replaced: {error}", path.display());
+        Ok(RollbackFile {
+            unsynced: Some(UnsyncedRun::default()),
+            latest: None,
+        })
+    })
+}
+
+fn since_return_ms<F: Fs>(logs: &Logs<F>, rollback: &Rollback) -> i64 {
+    let returned_ms = rollback.returned_ms;
+    returned_ms.map_or(0, |time_ms| logs.context.idle_ms(time_ms))
 }
 
 impl<F: Fs> Broker<F> {
@@ -158,11 +170,15 @@ impl<F: Fs> Broker<F> {
         if !self.store.rollback.is_dirty {
             return Ok(());
         }
-        self.store.check_owner(now).map_err(|error| error.message)?;
+        self.store
+            .logs
+            .check_owner(now)
+            .map_err(|error| error.message)?;
         let mut synced = Ok(());
         if self.store.rollback.pending.is_some() {
             synced = self
                 .store
+                .logs
                 .check_state_logs()
                 .and_then(|()| self.coordinator().sync_members(now))
                 .and_then(|()| self.coordinator().sync_transactions(now))
@@ -175,7 +191,7 @@ impl<F: Fs> Broker<F> {
             state.file.unsynced.clone_from(&state.run);
         }
         // A start that repeats this rollback must know where the new records began.
-        let written = self.store.data_dir.write_rollback(&state.file);
+        let written = self.store.logs.data_dir.write_rollback(&state.file);
         synced.and(written.map_err(|error| error.to_string()))?;
         (state.is_dirty, state.is_unrecorded) = (false, false);
         Ok(())

@@ -6,29 +6,30 @@
 //! consumer and its producer may have different client ids.
 
 use super::groups::RECONNECT_MS;
-use super::{ENTRIES_MAX, hash};
-use crate::broker::store::Store;
+use super::{ENTRIES_MAX, RollbackState, hash};
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::data_dir::rollback::CommittingProducer;
 
-impl<F: Fs> Store<F> {
+impl RollbackState {
     /// Whether to refuse the commit. After a refusal, the application must fetch its offsets. If no
     /// member has shown within [`RECONNECT_MS`] that the group `subscribes`, it may have no
     /// consumer that could, and one refusal is enough.
-    pub(in crate::broker) fn refuse_producer(
+    pub(in crate::broker) fn refuse_producer<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         id: &str,
         application: u64,
         subscribes: bool,
     ) -> bool {
         let id = hash(id);
-        let Some(latest) = &mut self.rollback.file.latest else {
+        let Some(latest) = &mut self.file.latest else {
             return false;
         };
         let mut producers = latest.producers.iter();
         if let Some(known) = producers.find(|it| (it.id, it.application) == (id, application)) {
             let returned_ms = latest.returned_ms.unwrap_or(latest.time_ms);
-            let expects_fetch = subscribes || self.context.idle_ms(returned_ms) < RECONNECT_MS;
+            let expects_fetch = subscribes || logs.context.idle_ms(returned_ms) < RECONNECT_MS;
             return expects_fetch && !known.has_fetched;
         }
         if latest.producers.len() < ENTRIES_MAX {
@@ -37,20 +38,20 @@ impl<F: Fs> Store<F> {
                 application,
                 has_fetched: false,
             });
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
         true
     }
 
     /// The application has fetched its group's offsets.
     pub(in crate::broker) fn admit_producers(&mut self, application: u64) {
-        let Some(latest) = &mut self.rollback.file.latest else {
+        let Some(latest) = &mut self.file.latest else {
             return;
         };
         for producer in &mut latest.producers {
             if producer.application == application && !producer.has_fetched {
                 producer.has_fetched = true;
-                self.rollback.is_dirty = true;
+                self.is_dirty = true;
             }
         }
     }

@@ -1,9 +1,9 @@
 //! Tells the operator which clients seem to be ahead of a restored backup.
 
-use super::{ENTRIES_MAX, hash};
+use super::{ENTRIES_MAX, RollbackState, hash};
 use crate::api::{FetchPart, Now, PartitionKey, as_word};
 use crate::auth::{shell_command, shell_word};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::data_dir::rollback::{ClientRole, Rollback};
 
@@ -29,73 +29,88 @@ const ADVICE: [(ClientRole, &str); 3] = [
 
 const GROUP_ADVICE: &str = "Groups that repeat their work since the backup, and need no restart";
 
-impl<F: Fs> Store<F> {
+impl RollbackState {
     /// `name` is printable.
     pub(in crate::broker) fn note_client_ahead(&mut self, role: ClientRole, name: String) {
-        let Some(latest) = &mut self.rollback.file.latest else {
+        let Some(latest) = &mut self.file.latest else {
             return;
         };
         let count = latest.clients.iter().filter(|it| it.0 == role).count();
         let entry = (role, name);
         if count <= NAMES_MAX && !latest.clients.contains(&entry) {
             latest.clients.push(entry);
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
     }
 
     /// Reports a group without an offset that begins at `start`, if that is past new records.
-    pub(in crate::broker) fn report_skip(&mut self, group: &str, key: PartitionKey, start: i64) {
-        let Some(end) = self.rollback_end(key).filter(|end| start > *end) else {
+    pub(in crate::broker) fn report_skip<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        group: &str,
+        key: PartitionKey,
+        start: i64,
+    ) {
+        let Some(end) = self.rollback_end(logs, key).filter(|end| start > *end) else {
             return;
         };
-        let id = hash((group, self.place(key)));
-        if self.rollback.late_starts.len() >= ENTRIES_MAX || !self.rollback.late_starts.insert(id) {
+        let id = hash((group, logs.place(key)));
+        if self.late_starts.len() >= ENTRIES_MAX || !self.late_starts.insert(id) {
             return;
         }
-        let (name, (topic, partition)) = (as_word(group.as_bytes()), self.place(key));
+        let (name, (topic, partition)) = (as_word(group.as_bytes()), logs.place(key));
         let command = reset_command(group.as_bytes(), &format!("{topic}/{partition}"), end);
         log::warn!(
             "group={name} had no offset after a restore or power cut, and may have skipped records; unless it is new or has read them, stop it and preview a reset, which repeats its work since then: `{command}`"
         );
         self.note_client_ahead(ClientRole::LateGroup, name);
-        if let Some(latest) = &mut self.rollback.file.latest
+        if let Some(latest) = &mut self.file.latest
             && latest.reset_commands.len() <= NAMES_MAX
             && !latest.reset_commands.contains(&command)
         {
             latest.reset_commands.push(command);
-            self.rollback.is_dirty = true;
+            self.is_dirty = true;
         }
     }
 
     /// The client has asked for an offset, so its position comes from the present log.
     pub(in crate::broker) fn note_positioned(&mut self, client: u64) {
-        if self.rollback.positioned.len() < ENTRIES_MAX {
-            self.rollback.positioned.insert(client);
+        if self.positioned.len() < ENTRIES_MAX {
+            self.positioned.insert(client);
         }
     }
 
     /// Whether a consumer's first fetch of a partition seems to continue after lost records.
-    pub(in crate::broker) fn is_fetch_ahead(&self, client: u64, part: &FetchPart) -> bool {
-        let key = self.partition_key(&part.topic, part.partition);
-        let Some(log) = key.and_then(|key| self.log(key)) else {
+    pub(in crate::broker) fn is_fetch_ahead<F: Fs>(
+        &self,
+        logs: &Logs<F>,
+        client: u64,
+        part: &FetchPart,
+    ) -> bool {
+        let key = logs.partition_key(&part.topic, part.partition);
+        let Some(log) = key.and_then(|key| logs.log(key)) else {
             return false;
         };
         // After a further restart, the position may come from the previous process.
-        let is_unexplained = self.context.rollback_epoch.get() == Some(self.leader_epoch())
-            && self.rollback.positioned.len() < ENTRIES_MAX
-            && !self.rollback.positioned.contains(&client);
+        let is_unexplained = logs.context.rollback_epoch.get() == Some(logs.leader_epoch())
+            && self.positioned.len() < ENTRIES_MAX
+            && !self.positioned.contains(&client);
         part.offset > log.log_end_offset() && !log.is_offline()
             || is_unexplained && log.rollback_offset().is_some_and(|end| part.offset > end)
     }
 
-    pub(in crate::broker) fn restored_clients_warning(&self, now: Now) -> Option<String> {
-        if self.first_day_left_ms(now) == 0 {
-            let skips = describe_skips(self.recent_rollback()?)?;
+    pub(in crate::broker) fn restored_clients_warning<F: Fs>(
+        &self,
+        logs: &Logs<F>,
+        now: Now,
+    ) -> Option<String> {
+        if logs.first_day_left_ms(now) == 0 {
+            let skips = describe_skips(self.recent_rollback(logs)?)?;
             return Some(format!(
                 "a restore or power cut may have lost committed offsets. {skips}"
             ));
         }
-        let latest = self.rollback.file.latest.as_ref()?;
+        let latest = self.file.latest.as_ref()?;
         let mut sentences: Vec<String> = describe_skips(latest).into_iter().collect();
         for (role, advice) in ADVICE {
             sentences.extend(sentence(advice, names(latest, role)));

@@ -348,7 +348,15 @@ fn converted_batches_keep_each_log_append_time() {
         made_bytes: 1000,
         has_to: true,
     };
-    let log = &mut rig.broker.store.partitions.iter_mut().next().unwrap().log;
+    let log = &mut rig
+        .broker
+        .store
+        .logs
+        .partitions
+        .iter_mut()
+        .next()
+        .unwrap()
+        .log;
     let pieces = log.read_batches(0, limits).unwrap().pieces;
     let [crate::api::Piece::Bytes(bytes)] = pieces.as_slice() else {
         panic!("converted batches are in memory");

@@ -62,7 +62,7 @@ fn send(rig: &mut Rig, request: Heartbeat<'_>) -> Reply {
 }
 
 fn owning(rig: &mut Rig, member: &str, epoch: i32, numbers: &[u32]) -> Reply {
-    let id = rig.broker.store.find_topic(b"t").unwrap().1.uuid;
+    let id = rig.broker.store.logs.find_topic(b"t").unwrap().1.uuid;
     let owned = Some(numbers.iter().map(|&number| (id, number)).collect());
     send(
         rig,

@@ -452,8 +452,13 @@ fn a_roll_syncs_transaction_markers_under_an_interval_policy() {
 
     let mut rig = Rig::new(FsyncPolicy::EveryMs(50));
     rig.create("a", 1, &[("record.version", "3"), ("segment.ms", "1000")]);
-    let (key, _) = rig.broker.store.find_partition(target_of("a/0")).unwrap();
-    let log = &mut rig.broker.store.partitions.get_mut(key).unwrap().log;
+    let (key, _) = rig
+        .broker
+        .store
+        .logs
+        .find_partition(target_of("a/0"))
+        .unwrap();
+    let log = &mut rig.broker.store.logs.partitions.get_mut(key).unwrap().log;
     for id in [1, 2] {
         log.append_marker(
             ProducerEpoch { id, epoch: 0 },

@@ -8,6 +8,7 @@ impl Rig {
     fn traffic(&self) -> Vec<Traffic> {
         self.broker
             .store
+            .logs
             .partitions
             .iter()
             .map(|p| p.traffic)

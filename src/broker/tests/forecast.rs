@@ -66,12 +66,26 @@ fn forecast_all(rig: &Rig, topics: usize) -> Vec<Vec<String>> {
     let deleted = |base: i64| format!("{base:020}.log");
     for n in 0..topics {
         let name = format!("t{n}");
-        let id = rig.broker.store.topics.find(name.as_bytes()).unwrap();
-        let key = rig.broker.store.topics.get(id).unwrap().partitions[0];
-        let config = *rig.broker.store.partitions.get(key).unwrap().log.settings();
+        let id = rig.broker.store.logs.topics.find(name.as_bytes()).unwrap();
+        let key = rig.broker.store.logs.topics.get(id).unwrap().partitions[0];
+        let config = *rig
+            .broker
+            .store
+            .logs
+            .partitions
+            .get(key)
+            .unwrap()
+            .log
+            .settings();
         let dir = Path::new("/data").join(format!("{name}-0"));
         let now_ms = rig.now().wall_ms;
-        let total = rig.broker.store.partitions.iter().map(|it| it.log.bytes());
+        let total = rig
+            .broker
+            .store
+            .logs
+            .partitions
+            .iter()
+            .map(|it| it.log.bytes());
         let limit = rig.settings.retention_total_bytes;
         let has_room = limit == 0 || total.sum::<u64>() < limit / 5 * 4;
         let forecast = crate::storage::cleanup::forecast::forecast_with_active(

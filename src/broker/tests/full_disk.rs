@@ -350,13 +350,13 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     rig.put("a/0", "lost");
     commit(&mut rig, 2);
     let mut rig = rig.restarted();
-    let old_epoch = rig.broker.store.leader_epoch();
+    let old_epoch = rig.broker.store.logs.leader_epoch();
     // Only this log has unsynced records, and a crash has taken the second.
     let path = Path::new("/data/a-0/00000000000000000000.log");
     let log = rig.mem.open(path, OpenMode::Write).unwrap();
     log.set_len(log.len().unwrap() / 2).unwrap();
     log.sync_data().unwrap();
-    let checkpoints = &rig.broker.store.context.checkpoints;
+    let checkpoints = &rig.broker.store.logs.context.checkpoints;
     let points = "__consumer_offsets 0 99\na 0 0\na 1 0\n".replace(
         "99",
         &checkpoints
@@ -390,7 +390,11 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     rig.sync();
     let mut rig = rig.crashed();
     assert_eq!(committed(&rig), Some(1));
-    let end = rig.broker.store.end_of_epoch(target_of("a/0"), old_epoch);
+    let end = rig
+        .broker
+        .store
+        .logs
+        .end_of_epoch(target_of("a/0"), old_epoch);
     assert_eq!(end.unwrap().unwrap().1, 1);
 }
 

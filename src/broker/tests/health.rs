@@ -74,7 +74,7 @@ fn no_trim_is_advised_without_room_for_the_files_that_it_creates() {
     assert!(warning.contains("needs 1 MiB"), "{warning}");
 
     rig.mem.set_capacity(None);
-    let checkpoints = &rig.broker.store.context.checkpoints;
+    let checkpoints = &rig.broker.store.logs.context.checkpoints;
     checkpoints.remove_spare().unwrap();
     checkpoints.ensure_spare().unwrap();
     rig.mem.set_capacity(Some(rig.mem.used_bytes()));
@@ -104,7 +104,15 @@ fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
         value: None,
         headers: &[],
     };
-    let log = &mut rig.broker.store.partitions.iter_mut().next().unwrap().log;
+    let log = &mut rig
+        .broker
+        .store
+        .logs
+        .partitions
+        .iter_mut()
+        .next()
+        .unwrap()
+        .log;
     log.append_transactional(producer, [record].into_iter(), now_ms)
         .unwrap();
     put_eight(&mut rig);
@@ -159,7 +167,7 @@ fn a_trim_of_read_records_is_advised_alone_if_it_frees_enough() {
 fn next_health(rig: &mut Rig) -> Result<(), String> {
     rig.later(Duration::from_secs(1));
     let now = rig.now();
-    rig.broker.store.check_health(now)
+    rig.broker.store.logs.check_health(now)
 }
 
 fn assert_refused(rig: &mut Rig, topic: &str, bytes: usize) {
@@ -251,7 +259,7 @@ fn a_failure_that_bypasses_the_store_is_found_in_the_same_turn() {
     let mut rig = Rig::new(FsyncPolicy::Never);
     rig.put("a", "unsynced");
     rig.fail_always(FaultKind::NoSpaceAtSync);
-    for partition in rig.broker.store.partitions.iter_mut() {
+    for partition in rig.broker.store.logs.partitions.iter_mut() {
         assert!(partition.log.sync().is_err());
     }
     rig.turn();

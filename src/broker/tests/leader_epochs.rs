@@ -10,14 +10,20 @@ impl Rig {
     fn end_of_epoch(&mut self, target: &str, epoch: i32) -> Option<(i32, i64)> {
         self.broker
             .store
+            .logs
             .end_of_epoch(target_of(target), epoch)
             .unwrap()
     }
 
     /// The leader epoch of each offset, as a Kafka consumer gets it.
     fn fetched_epochs(&mut self, target: &str) -> Vec<i32> {
-        let (key, _) = self.broker.store.find_partition(target_of(target)).unwrap();
-        let log = &mut self.broker.store.partitions.get_mut(key).unwrap().log;
+        let (key, _) = self
+            .broker
+            .store
+            .logs
+            .find_partition(target_of(target))
+            .unwrap();
+        let log = &mut self.broker.store.logs.partitions.get_mut(key).unwrap().log;
         let limits = BatchLimits {
             max_bytes: 1 << 20,
             made_bytes: 1 << 20,
@@ -71,10 +77,10 @@ fn the_epochs_after_a_backup_end_where_the_restored_log_does() {
     let backup = rig.mem.kill();
     let mut rig = start(rig.mem.kill(), 10);
     rig.put("a", "lost");
-    let lost = rig.broker.store.leader_epoch();
+    let lost = rig.broker.store.logs.leader_epoch();
     let mut rig = start(backup, 20);
     rig.put("a", "new");
-    assert!(rig.broker.store.leader_epoch() > lost);
+    assert!(rig.broker.store.logs.leader_epoch() > lost);
     assert_eq!(rig.end_of_epoch("a", lost).unwrap().1, 1);
 }
 
@@ -104,7 +110,13 @@ fn a_partition_that_was_offline_keeps_its_epochs() {
         mem.rename(log, saved).unwrap();
         mem.create_dir(log).unwrap();
         let mut rig = Rig::start(mem, rig.settings.clone()).unwrap();
-        assert!(rig.broker.store.end_of_epoch(target_of("a/0"), 2).is_err());
+        assert!(
+            rig.broker
+                .store
+                .logs
+                .end_of_epoch(target_of("a/0"), 2)
+                .is_err()
+        );
         rig.mem.remove_dir(log).unwrap();
         rig.mem.rename(saved, log).unwrap();
         let mut rig = rig.killed();

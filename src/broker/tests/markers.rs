@@ -12,7 +12,15 @@ const MARKER: u64 = 69;
 const WHOLE: (u64, usize) = (MARKER + 17, 61);
 
 fn log(rig: &mut Rig) -> &mut Log<TestFs> {
-    &mut rig.broker.store.partitions.iter_mut().next().unwrap().log
+    &mut rig
+        .broker
+        .store
+        .logs
+        .partitions
+        .iter_mut()
+        .next()
+        .unwrap()
+        .log
 }
 
 /// Transactions of one producer, as epoch and outcome, with the values 0, 1 and so on. After a kill, a range of their bytes is overwritten.

@@ -322,8 +322,8 @@ impl Rig {
 
     /// When the broker wants a tick, apart from the next retention pass and the background check.
     fn deadline(&self) -> Option<Duration> {
-        let pass = self.broker.store.retention.next_deadline();
-        let check = self.broker.store.scrub.due;
+        let pass = self.broker.store.upkeep.retention.next_deadline();
+        let check = self.broker.store.upkeep.scrub.due;
         self.broker
             .next_deadline()
             .filter(|&due| due != pass && Some(due) != check)

@@ -67,11 +67,14 @@ fn appends_that_leave_the_disk_low_end_the_delay() {
     }
     rig.broker.tick(&rig.clock);
     rig.turn();
-    assert!(rig.broker.store.is_retention_behind(), "appends wait");
+    assert!(
+        rig.broker.store.upkeep.retention.delays_appends(),
+        "appends wait"
+    );
     rig.settle();
     rig.later(Duration::from_secs(1));
     rig.turn();
-    assert!(!rig.broker.store.is_retention_behind());
+    assert!(!rig.broker.store.upkeep.retention.delays_appends());
     assert_eq!(rig.offsets("t"), [(0, 1, 1)]);
 }
 

@@ -86,7 +86,15 @@ fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
                 set_create_time(&mut log[2 * len..3 * len], -1);
             });
         });
-        let log = &mut rig.broker.store.partitions.iter_mut().next().unwrap().log;
+        let log = &mut rig
+            .broker
+            .store
+            .logs
+            .partitions
+            .iter_mut()
+            .next()
+            .unwrap()
+            .log;
         assert_eq!(log.largest_of_all().unwrap(), Some(later));
         assert_eq!(log.offset_at_time(later).unwrap(), Some((2, later)));
         let properties = read_file(&rig.mem, Path::new("/data/broker.properties"), 1000);
@@ -157,7 +165,15 @@ fn a_sealed_time_index_that_lacks_any_entry_is_rebuilt() {
                 rows.drain(missing * 12..missing * 12 + 12);
             });
         });
-        let log = &mut rig.broker.store.partitions.iter_mut().next().unwrap().log;
+        let log = &mut rig
+            .broker
+            .store
+            .logs
+            .partitions
+            .iter_mut()
+            .next()
+            .unwrap()
+            .log;
         let (offset, timestamp) = (i64::try_from(2 * missing).unwrap(), timestamps[2 * missing]);
         assert_eq!(
             log.offset_at_time(timestamp).unwrap(),
@@ -187,7 +203,15 @@ fn zero_sector(mem: &MemFs) {
 }
 
 fn first_log(rig: &mut Rig) -> &mut crate::storage::Log<TestFs> {
-    &mut rig.broker.store.partitions.iter_mut().next().unwrap().log
+    &mut rig
+        .broker
+        .store
+        .logs
+        .partitions
+        .iter_mut()
+        .next()
+        .unwrap()
+        .log
 }
 
 #[test]

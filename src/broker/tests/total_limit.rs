@@ -59,7 +59,14 @@ fn the_limit_holds_within_its_margin_and_keeps_the_newest_records() {
             );
         }
         assert_eq!(rig.offsets("quiet"), [(0, 1, 1)]);
-        assert_eq!(rig.broker.store.total_limit_warning(), None);
+        assert_eq!(
+            rig.broker
+                .store
+                .upkeep
+                .retention
+                .total_limit_warning(&rig.broker.store.logs,),
+            None
+        );
     }
 }
 
@@ -88,7 +95,13 @@ fn active_segments_stay_and_a_warning_says_why_if_exempt_topics_exceed_the_limit
     rig.later(Duration::from_mins(5));
     assert_eq!(rig.segments("state"), [0]);
     assert_eq!(rig.segments("events"), [0]);
-    let warning = rig.broker.store.total_limit_warning().unwrap();
+    let warning = rig
+        .broker
+        .store
+        .upkeep
+        .retention
+        .total_limit_warning(&rig.broker.store.logs)
+        .unwrap();
     assert!(
         warning.contains("use 4.0 MiB; the largest is state"),
         "{warning}"

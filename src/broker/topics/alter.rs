@@ -3,9 +3,9 @@
 use super::lifecycle::topic_file;
 use crate::api::{ConnectionId, Now, RequestError, Response, Target, counted, invalid_request};
 use crate::broker::configs::{Defaults, InForce, Level, Overrides};
-use crate::broker::partition::Partition;
+use crate::broker::logs::partition::Partition;
+use crate::broker::logs::registry::{FlushRule, TopicId, check_own_name};
 use crate::broker::read::tail::Position;
-use crate::broker::registry::{FlushRule, TopicId, check_own_name};
 use crate::broker::store::Store;
 use crate::broker::upkeep::retention::Rules;
 use crate::broker::{Outcome, errors};
@@ -22,22 +22,22 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Result<Response, RequestError> {
         check_own_name(name)?;
-        self.look_at_owner(now)?;
+        self.logs.look_at_owner(now)?;
         self.complete_making(name, now);
-        let (id, topic) = self.find_topic(name)?;
+        let (id, topic) = self.logs.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
         self.check_overrides(&topic.overrides, &overrides)?;
         self.allow_settings(&overrides)?;
         self.warn_of_codec(&topic.name, &overrides);
-        let old = self.in_force(Some(&topic.overrides));
-        let lowers_limit = self.in_force(Some(&overrides)).lowers_limit_of(old);
+        let old = self.logs.in_force(Some(&topic.overrides));
+        let lowers_limit = self.logs.in_force(Some(&overrides)).lowers_limit_of(old);
         let count = topic.partition_count();
         let new = topic_file((&topic.name, topic.uuid), count, &overrides);
-        if let Err(error) = self.data_dir.write_topic(&new) {
+        if let Err(error) = self.logs.data_dir.write_topic(&new) {
             self.take_back_change(id);
             return Err(errors::of_system(&error));
         }
-        if let Some(topic) = self.topics.get_mut(id) {
+        if let Some(topic) = self.logs.topics.get_mut(id) {
             topic.is_doubtful = false;
         }
         self.put_in_force(id, overrides, lowers_limit, now);
@@ -54,7 +54,7 @@ impl<F: Fs> Store<F> {
         let broker = &altered.merged();
         let check = |topic| InForce { broker, topic }.check();
         check(None)?;
-        for topic in self.topics.iter() {
+        for topic in self.logs.topics.iter() {
             check(Some(&topic.overrides)).map_err(|error| {
                 RequestError::new(error.code, format!("for one topic, {}", error.message))
             })?;
@@ -70,8 +70,8 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), RequestError> {
         // Partitions that are being created have the old defaults.
         self.complete_makings(now);
-        let (files, text) = (self.data_dir.checkpoints(), new.text());
-        let path = self.data_dir.root().join(DEFAULTS);
+        let (files, text) = (self.logs.data_dir.checkpoints(), new.text());
+        let path = self.logs.data_dir.root().join(DEFAULTS);
         if !text.is_empty() {
             files
                 .raise_format(FORMAT_3, "broker-wide defaults")
@@ -90,48 +90,52 @@ impl<F: Fs> Store<F> {
 
     /// Lets all topics act on `defaults_by_source`.
     pub(in crate::broker) fn apply_defaults(&mut self, now: Now) {
-        let old_defaults = std::mem::replace(&mut self.defaults, self.defaults_by_source.merged());
+        let old_defaults =
+            std::mem::replace(&mut self.logs.defaults, self.defaults_by_source.merged());
         self.stored_settings
-            .update_deletion_defaults(&self.defaults);
+            .update_deletion_defaults(&mut self.logs);
         let topics = self
+            .logs
             .topics
             .ids()
-            .filter_map(|id| Some((id, self.topics.get(id)?.overrides.clone())));
+            .filter_map(|id| Some((id, self.logs.topics.get(id)?.overrides.clone())));
         for (id, overrides) in topics.collect::<Vec<_>>() {
             let old = InForce {
                 broker: &old_defaults,
                 topic: Some(&overrides),
             };
-            let lowers_limit = self.in_force(Some(&overrides)).lowers_limit_of(old);
+            let lowers_limit = self.logs.in_force(Some(&overrides)).lowers_limit_of(old);
             self.put_in_force(id, overrides, lowers_limit, now);
         }
     }
 
     /// Lets a topic and its logs act on new configs.
     fn put_in_force(&mut self, id: TopicId, overrides: Overrides, lowers_limit: bool, now: Now) {
-        self.abort_cleaning(id, now.mono);
-        let in_force = self.in_force_for_deletion(Some(&overrides));
+        self.upkeep
+            .cleaner
+            .abort(&mut self.logs, &mut self.readers.waiters, id, now.mono);
+        let in_force = self.logs.in_force_for_deletion(Some(&overrides));
         let (config, flush) = (in_force.log_settings(), FlushRule::new(in_force));
         let flush_due = flush.after.map(|after| now.mono.saturating_add(after));
-        let Some(topic) = self.topics.set_overrides(id, overrides) else {
+        let Some(topic) = self.logs.topics.set_overrides(id, overrides) else {
             return;
         };
         topic.flush = flush;
         if config.cleanup.compacts() {
-            self.cleaner.wake(now.mono);
+            self.upkeep.cleaner.wake(now.mono);
         }
         for key in topic.partitions.clone() {
-            self.cleaner.release(key);
+            self.upkeep.cleaner.release(key);
             if lowers_limit {
-                self.retention.ask(key, Rules::All);
+                self.upkeep.retention.ask(key, Rules::All);
             }
-            let Some(partition) = self.partitions.get_mut(key) else {
+            let Some(partition) = self.logs.partitions.get_mut(key) else {
                 continue;
             };
             partition.log.set_settings(config);
             // Records were acknowledged under the old deadline, so it can only become earlier.
-            if let Some((old, new)) = self.durability.due.get(&key).zip(flush_due) {
-                self.durability.due.set(key, old.min(new));
+            if let Some((old, new)) = self.logs.durability.due.get(&key).zip(flush_due) {
+                self.logs.durability.due.set(key, old.min(new));
             }
         }
     }
@@ -146,7 +150,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<Outcome, RequestError> {
         check_own_name(name)?;
         self.complete_making(name, now);
-        let (id, topic) = self.find_topic(name)?;
+        let (id, topic) = self.logs.find_topic(name)?;
         let from = topic.partition_count();
         let name = topic.name.to_string();
         if count <= from {
@@ -159,7 +163,7 @@ impl<F: Fs> Store<F> {
         let overrides = topic.overrides.clone();
         let file = topic_file((&name, topic.uuid), count, &overrides);
         let fits_turn = self.fits_turn(count - from);
-        let begun = self.data_dir.begin_partitions(&file, from);
+        let begun = self.logs.data_dir.begin_partitions(&file, from);
         let is_new = begun.map_err(|error| {
             if matches!(error, CreateError::Storage(_)) {
                 self.take_back_change(id);
@@ -175,9 +179,12 @@ impl<F: Fs> Store<F> {
                 is_new,
             ));
         }
-        let made = self.data_dir.make_partitions(&file, from..count, &is_new);
+        let made = self
+            .logs
+            .data_dir
+            .make_partitions(&file, from..count, &is_new);
         let logs = made
-            .and_then(|()| self.data_dir.sync_root())
+            .and_then(|()| self.logs.data_dir.sync_root())
             .and_then(|()| self.open_new_logs(&name, from..count, &overrides, now));
         let logs = logs.inspect_err(|_| self.take_back_change(id));
         self.register_partitions(id, from, logs.map_err(|error| errors::of_system(&error))?);
@@ -194,7 +201,7 @@ impl<F: Fs> Store<F> {
         let mut positions = Vec::new();
         for (number, log) in (from..).zip(logs) {
             let offset = log.log_start_offset();
-            let key = self.partitions.insert(Partition::new(log, id, number));
+            let key = self.logs.partitions.insert(Partition::new(log, id, number));
             positions.push(Position {
                 key,
                 number,
@@ -203,26 +210,26 @@ impl<F: Fs> Store<F> {
         }
         // A write without a partition may go elsewhere from now on.
         self.last = None;
-        if let Some(topic) = self.topics.get_mut(id) {
+        if let Some(topic) = self.logs.topics.get_mut(id) {
             topic.is_doubtful = false;
             let known = topic.partitions.first().copied();
             topic
                 .partitions
                 .extend(positions.iter().map(|position| position.key));
             if let Some(known) = known {
-                self.waiters.add_partitions(known, &positions);
-                self.waiters.wake_all_queued(known);
+                self.readers.waiters.add_partitions(known, &positions);
+                self.readers.waiters.wake_all_queued(known);
             }
         }
-        let Some(topic) = self.topics.get(id) else {
+        let Some(topic) = self.logs.topics.get(id) else {
             return;
         };
         let (name, count) = (topic.name.to_string(), topic.partition_count());
-        let has_records = self.logs_of(topic).any(|log| log.record_count() > 0);
-        if has_records && let Some(topic) = self.topics.get_mut(id) {
-            topic.usage.grown = Some((self.time.turn_start, from));
+        let has_records = self.logs.logs_of(topic).any(|log| log.record_count() > 0);
+        if has_records && let Some(topic) = self.logs.topics.get_mut(id) {
+            topic.usage.grown = Some((self.logs.turn_start, from));
         }
-        self.topics.raise_version();
+        self.logs.topics.raise_version();
         log::info!("topic={name} has partitions={count}, before {from}");
         self.grown.push((name, from..count));
     }
@@ -235,30 +242,31 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         check_own_name(target.topic)?;
-        let (key, _) = self.find_partition(target)?;
-        let log = &self.written(key)?.log;
+        let (key, _) = self.logs.find_partition(target)?;
+        let log = &self.logs.written(key)?.log;
         if offset <= log.recovery_point() || offset > log.high_watermark() {
             return Ok(());
         }
         let synced = self
-            .with_log(key, now.mono, |log| {
+            .logs
+            .with_log(&mut self.readers.waiters, key, now.mono, |log| {
                 log.sync().and_then(|()| log.sync_journaled())
             })
             .ok_or_else(errors::topic_is_gone)?;
-        synced.map_err(|error| self.explain_error(key, &error))
+        synced.map_err(|error| self.logs.explain_error(key, &error))
     }
 
     /// Stores the log start offsets of valid trims at once, so that each [`Self::trim`] finds its own stored already.
     pub(in crate::broker) fn checkpoint_trims(&self, trims: &[(Target<'_>, i64)]) {
         let starts = trims.iter().filter_map(|&(target, offset)| {
             let topic = check_own_name(target.topic).ok()?;
-            let (key, number) = self.find_partition(target).ok()?;
-            let log = self.log(key)?;
+            let (key, number) = self.logs.find_partition(target).ok()?;
+            let log = self.logs.log(key)?;
             let end = log.recovery_point().min(log.high_watermark());
             (log.log_start_offset() < offset && offset <= end).then_some((topic, number, offset))
         });
         // After a failure, each trim tries by itself and reports its error.
-        drop(self.context.checkpoints.move_log_starts(starts));
+        drop(self.logs.context.checkpoints.move_log_starts(starts));
     }
 
     /// TRIM.
@@ -269,10 +277,11 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Result<Response, RequestError> {
         check_own_name(target.topic)?;
-        let (key, _) = self.find_partition(target)?;
-        let before = self.written(key)?.log.log_start_offset();
+        let (key, _) = self.logs.find_partition(target)?;
+        let before = self.logs.written(key)?.log.log_start_offset();
         let (trimmed, earliest, latest) = self
-            .with_log(key, now.mono, |log| {
+            .logs
+            .with_log(&mut self.readers.waiters, key, now.mono, |log| {
                 (
                     log.trim(offset).map(|()| log.end_trimmed_segment()),
                     log.log_start_offset(),
@@ -282,12 +291,12 @@ impl<F: Fs> Store<F> {
             .ok_or_else(errors::topic_is_gone)?;
         trimmed.map_err(|error| match error {
             Error::Io { .. } => errors::of_system(&error),
-            _ => self.explain_error(key, &error),
+            _ => self.logs.explain_error(key, &error),
         })?;
         if earliest > before {
             // Who stands below it hears of it; files that hold nothing else go soon.
-            self.waiters.wake(key);
-            self.retention.ask(key, Rules::LogStart);
+            self.readers.waiters.wake(key);
+            self.upkeep.retention.ask(key, Rules::LogStart);
         }
         Ok(Response::Trimmed { earliest, latest })
     }

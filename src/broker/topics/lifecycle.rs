@@ -23,9 +23,9 @@ use crate::storage::{Error, Log, LogSettings, StartFrom};
 
 use super::making::Making;
 use crate::broker::configs::Overrides;
-use crate::broker::partitioner::partition_of_all;
-use crate::broker::registry::{TopicId, is_internal};
-use crate::broker::upkeep::deletions::Removal;
+use crate::broker::logs::deletions::Removal;
+use crate::broker::logs::partitioner::partition_of_all;
+use crate::broker::logs::registry::{TopicId, is_internal};
 use crate::broker::{Outcome, errors};
 
 /// Files of a deleted topic that one slice removes at most.
@@ -47,7 +47,7 @@ impl<F: Fs> Store<F> {
         overrides: Overrides,
     ) -> Result<Outcome, RequestError> {
         let file = self.new_topic_file(name, partitions, &overrides)?;
-        let begun = self.data_dir.begin_topic(&file);
+        let begun = self.logs.data_dir.begin_topic(&file);
         let is_new = begun.map_err(|error| self.refuse_creation(name, &error))?;
         Ok(self.make_slowly(connection, file, overrides, None, is_new))
     }
@@ -60,8 +60,8 @@ impl<F: Fs> Store<F> {
         overrides: &Overrides,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.look_at_owner(now)?;
-        self.check_served(name.as_bytes())?;
+        self.logs.look_at_owner(now)?;
+        self.logs.check_served(name.as_bytes())?;
         self.check_limits(name, partitions, 0)?;
         self.allow_settings(overrides)?;
         self.warn_of_codec(name, overrides);
@@ -71,16 +71,22 @@ impl<F: Fs> Store<F> {
 
     fn refuse_creation(&mut self, name: &str, error: &CreateError) -> RequestError {
         if matches!(error, CreateError::Storage(_)) {
-            self.removals.unfinished_creations.push(name.to_owned());
+            self.logs
+                .removals
+                .unfinished_creations
+                .push(name.to_owned());
         }
         let response = errors::of_creation(name, error);
-        self.note_refusal(None, &response);
+        self.logs.note_refusal(None, &response);
         response
     }
 
     /// Removes the files of a topic that could not be opened, so that the next start does not find it.
     pub(super) fn take_back_creation(&mut self, name: &str) {
-        self.removals.unfinished_creations.push(name.to_owned());
+        self.logs
+            .removals
+            .unfinished_creations
+            .push(name.to_owned());
         if let Err(error) = self.free_name(name) {
             log::warn!("topic={name} was not created, and its files could not be removed: {error}");
         }
@@ -95,7 +101,7 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Result<TopicId, RequestError> {
         let file = self.new_topic_file(name, partitions, &overrides)?;
-        let created = self.data_dir.create_topic(&file);
+        let created = self.logs.data_dir.create_topic(&file);
         created.map_err(|error| self.refuse_creation(name, &error))?;
         let opened = self.open_new_logs(name, 0..partitions, &overrides, now);
         let opened = opened.inspect_err(|_| self.take_back_creation(name));
@@ -121,16 +127,16 @@ impl<F: Fs> Store<F> {
             // What the broker needs for itself does not depend on how many topics others have.
             return Ok(());
         }
-        let max_topics = self.settings.max_topics;
-        if had == 0 && self.topics.len() >= usize::try_from(max_topics).unwrap_or(usize::MAX) {
+        let max_topics = self.logs.settings.max_topics;
+        if had == 0 && self.logs.topics.len() >= usize::try_from(max_topics).unwrap_or(usize::MAX) {
             let reason = format!("{name} would exceed --max-topics={max_topics}");
             let limit = TOPICS.with_max(max_topics as usize);
             return Err(limit.refuse_because(ErrorCode::BadArgument, &reason));
         }
         let more = partitions.saturating_sub(had);
-        let max_partitions = self.settings.max_partitions;
+        let max_partitions = self.logs.settings.max_partitions;
         let being_made: u32 = self.making.iter().map(Making::more).sum();
-        let left = max_partitions.saturating_sub(self.partitions.len() + being_made);
+        let left = max_partitions.saturating_sub(self.logs.partitions.len() + being_made);
         if more > left {
             let reason = format!(
                 "{name} with partitions={partitions} would exceed the limit: --max-partitions is {max_partitions}, {left} are left"
@@ -149,7 +155,10 @@ impl<F: Fs> Store<F> {
         overrides: &Overrides,
         now: Now,
     ) -> Result<Vec<Log<F>>, Error> {
-        let config = self.in_force_for_deletion(Some(overrides)).log_settings();
+        let config = self
+            .logs
+            .in_force_for_deletion(Some(overrides))
+            .log_settings();
         let start = StartFrom { is_clean: true };
         numbers
             .map(|number| self.open_log(name, number, config, start, now))
@@ -164,10 +173,10 @@ impl<F: Fs> Store<F> {
         start: StartFrom,
         now: Now,
     ) -> Result<Log<F>, Error> {
-        let (context, root) = (&self.context, &self.settings.data_dir);
+        let (context, root) = (&self.logs.context, &self.logs.settings.data_dir);
         let (log, report) =
             Log::open_with(context, root, name, number, config, start, now.wall_ms)?;
-        self.stats.corrupt_records += report.damaged;
+        self.logs.corrupt_records += report.damaged;
         Ok(log)
     }
 
@@ -188,7 +197,7 @@ impl<F: Fs> Store<F> {
                 ),
             ).with_advice(format!("; CREATE {name} partitions=<n> makes more")));
         }
-        let config = self.in_force(Some(&overrides)).log_config();
+        let config = self.logs.in_force(Some(&overrides)).log_config();
         let number = partition.unwrap_or(0);
         let check = |record: &Record<'_>| match config.check_record(record, now.wall_ms) {
             Ok(_) => Ok(()),
@@ -231,10 +240,15 @@ impl<F: Fs> Store<F> {
         &mut self,
         name: &str,
     ) -> Result<(TopicId, Deletion), RequestError> {
-        let (id, _) = self.find_topic(name.as_bytes())?;
-        self.abort_cleaning(id, Duration::ZERO);
+        let (id, _) = self.logs.find_topic(name.as_bytes())?;
+        self.upkeep.cleaner.abort(
+            &mut self.logs,
+            &mut self.readers.waiters,
+            id,
+            Duration::ZERO,
+        );
         self.settle_logs(id);
-        let deletion = self.data_dir.mark_deleted(name).map_err(|error| {
+        let deletion = self.logs.data_dir.mark_deleted(name).map_err(|error| {
             self.take_back_change(id);
             errors::of_system(&error)
         })?;
@@ -244,12 +258,12 @@ impl<F: Fs> Store<F> {
     /// The second half: ends the topic's readers, and begins to remove its files.
     pub(in crate::broker) fn remove_topic(&mut self, id: TopicId, deletion: Deletion) {
         let name = deletion.topic().to_owned();
-        let topic = self.topics.remove(id);
+        let topic = self.logs.topics.remove(id);
         let keys = topic.map(|topic| topic.partitions).unwrap_or_default();
         let mut lent = Vec::new();
         for (number, _) in (0..).zip(&keys) {
-            let directory = self.data_dir.partition_dir(&name, number);
-            lent.extend(self.removals.files.forget(&directory));
+            let directory = self.logs.data_dir.partition_dir(&name, number);
+            lent.extend(self.logs.removals.files.forget(&directory));
         }
         self.last = None;
 
@@ -258,9 +272,9 @@ impl<F: Fs> Store<F> {
             .filter_map(|key| self.drop_partition(key, &name))
             .collect();
         lent.extend(logs.iter_mut().flat_map(Log::take_lent));
-        self.removals.files.recall(&lent);
+        self.logs.removals.files.recall(&lent);
         let lent = Rc::new(lent);
-        self.removals.topics.push_back(Removal {
+        self.logs.removals.topics.push_back(Removal {
             deletion,
             logs,
             lent,
@@ -270,9 +284,18 @@ impl<F: Fs> Store<F> {
 
     /// Waits for work beside the loop that makes files in the topic's directories. Where it failed, the deletion removes what there is all the same.
     fn settle_logs(&mut self, id: TopicId) {
-        let keys = self.topics.get(id).map(|topic| topic.partitions.clone());
+        let keys = self
+            .logs
+            .topics
+            .get(id)
+            .map(|topic| topic.partitions.clone());
         for key in keys.unwrap_or_default() {
-            if let Some(Err(error)) = self.with_log(key, self.last_heard, Log::wait_for_names) {
+            if let Some(Err(error)) = self.logs.with_log(
+                &mut self.readers.waiters,
+                key,
+                self.logs.last_heard,
+                Log::wait_for_names,
+            ) {
                 log::debug!("{error}");
             }
         }
@@ -281,21 +304,24 @@ impl<F: Fs> Store<F> {
     /// Goes on with the removal of a deleted topic's files, a bounded number of them: first the big ones lose their names. Where it fails, it
     /// can be tried again.
     pub(in crate::broker) fn delete_slice(&mut self) {
-        let Some(mut removal) = self.removals.topics.pop_front() else {
+        let Some(mut removal) = self.logs.removals.topics.pop_front() else {
             return;
         };
         removal
             .logs
             .truncate(removal.logs.len().saturating_sub(CLOSED_PER_SLICE));
         if !removal.logs.is_empty() {
-            return self.removals.topics.push_front(removal);
+            return self.logs.removals.topics.push_front(removal);
         }
-        self.removals.files.take_big_files(&self.fs, &mut removal);
+        self.logs
+            .removals
+            .files
+            .take_big_files(&self.logs.fs, &mut removal);
         for _ in 0..DELETE_STEPS {
             if removal.deletion.has_big_files() {
                 break;
             }
-            match self.data_dir.delete_step(&mut removal.deletion) {
+            match self.logs.data_dir.delete_step(&mut removal.deletion) {
                 Ok(false) => {}
                 Ok(true) => return,
                 Err(error) => {
@@ -303,33 +329,33 @@ impl<F: Fs> Store<F> {
                         "topic={} is deleted, but some of its files remain until the next start: {error}",
                         removal.deletion.topic()
                     );
-                    self.removals.unfinished.push(removal.deletion);
+                    self.logs.removals.unfinished.push(removal.deletion);
                     return;
                 }
             }
         }
-        self.removals.topics.push_front(removal);
+        self.logs.removals.topics.push_front(removal);
     }
 
     /// The rest of a deletion, in one go: its name is wanted again. Where it fails, it can be tried again.
     fn remove_files(&mut self, mut deletion: Deletion) -> Result<(), Error> {
-        let result = self.data_dir.finish(&mut deletion);
+        let result = self.logs.data_dir.finish(&mut deletion);
         if result.is_err() {
-            self.removals.unfinished.push(deletion);
+            self.logs.removals.unfinished.push(deletion);
         }
         result
     }
 
     /// Forgets a partition of a deleted topic: its appends of this turn get their verdict, its readers an error. Returns its log.
     fn drop_partition(&mut self, key: PartitionKey, topic: &str) -> Option<Log<F>> {
-        let mut partition = self.partitions.remove(key)?;
-        self.cleaner.release(key);
-        self.durability.due.remove(&key);
-        self.durability.sealed.remove(&key);
+        let mut partition = self.logs.partitions.remove(key)?;
+        self.upkeep.cleaner.release(key);
+        self.logs.durability.due.remove(&key);
+        self.logs.durability.sealed.remove(&key);
         // They were appended, and then deleted with all others: nothing is left to be synced for them.
         let verdict = partition.take_verdict(i64::MAX);
-        self.partitions.decide(key, verdict);
-        self.waiters.end(key, &errors::topic_deleted(topic));
+        self.logs.partitions.decide(key, verdict);
+        self.readers.waiters.end(key, &errors::topic_deleted(topic));
         Some(partition.log)
     }
 
@@ -339,7 +365,7 @@ impl<F: Fs> Store<F> {
     pub(super) fn take_back_change(&mut self, id: TopicId) {
         self.last = None;
         if let Err(error) = self.restore_topic(id)
-            && let Some(topic) = self.topics.get_mut(id)
+            && let Some(topic) = self.logs.topics.get_mut(id)
         {
             topic.is_doubtful = true;
             let (name, error) = (&topic.name, error.message);
@@ -353,14 +379,14 @@ impl<F: Fs> Store<F> {
     /// The topic then takes no appends.
     #[cold]
     pub(in crate::broker) fn restore_topic(&mut self, id: TopicId) -> Result<(), RequestError> {
-        let Some(topic) = self.topics.get_mut(id) else {
+        let Some(topic) = self.logs.topics.get_mut(id) else {
             return Ok(());
         };
         let count = topic.partition_count();
         let file = topic_file((&topic.name, topic.uuid), count, &topic.overrides);
-        if let Err(error) = self.data_dir.write_topic(&file) {
+        if let Err(error) = self.logs.data_dir.write_topic(&file) {
             let response = errors::of_system(&error);
-            self.note_refusal(None, &response);
+            self.logs.note_refusal(None, &response);
             return Err(response);
         }
         topic.is_doubtful = false;
@@ -370,21 +396,21 @@ impl<F: Fs> Store<F> {
     /// Finishes what a failed creation or deletion left of a topic of that name.
     pub(in crate::broker) fn free_name(&mut self, name: &str) -> Result<(), Error> {
         let is_of_name = |deletion: &Deletion| deletion.topic() == name;
-        let mut removals = self.removals.topics.iter();
+        let mut removals = self.logs.removals.topics.iter();
         if let Some(place) = removals.position(|removal| is_of_name(&removal.deletion))
-            && let Some(removal) = self.removals.topics.remove(place)
+            && let Some(removal) = self.logs.removals.topics.remove(place)
         {
             drop(removal.logs);
             self.remove_files(removal.deletion)?;
         }
-        let place = self.removals.unfinished.iter().position(is_of_name);
+        let place = self.logs.removals.unfinished.iter().position(is_of_name);
         if let Some(place) = place {
-            let deletion = self.removals.unfinished.swap_remove(place);
+            let deletion = self.logs.removals.unfinished.swap_remove(place);
             self.remove_files(deletion)?;
         }
-        let creations = &mut self.removals.unfinished_creations;
+        let creations = &mut self.logs.removals.unfinished_creations;
         if creations.iter().any(|unfinished| unfinished == name) {
-            self.data_dir.delete_topic(name)?;
+            self.logs.data_dir.delete_topic(name)?;
             creations.retain(|unfinished| unfinished != name);
         }
         Ok(())
@@ -421,7 +447,9 @@ impl<F: Fs> Store<F> {
             Request::Alter { topic, configs } if configs.iter().any(deletes) => topic,
             _ => return None,
         };
-        let log = self.log(*self.partition_keys(SCHEMAS_TOPIC).first()?)?;
+        let log = self
+            .logs
+            .log(*self.logs.partition_keys(SCHEMAS_TOPIC).first()?)?;
         let is_refused = *topic == SCHEMAS_TOPIC.as_bytes()
             && (self.reserves_schemas || self.owns_schemas())
             && (log.is_offline() || log.log_end_offset() > 0);

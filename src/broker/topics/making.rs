@@ -4,10 +4,10 @@
 
 use crate::api::{ConnectionId, Now, RequestError};
 use crate::broker::configs::Overrides;
-use crate::broker::partition::Partition;
-use crate::broker::partitioner::Sticky;
+use crate::broker::logs::partition::Partition;
+use crate::broker::logs::partitioner::Sticky;
+use crate::broker::logs::registry::{FlushRule, Topic, TopicId};
 use crate::broker::read::waiters::{Parked, Wait};
-use crate::broker::registry::{FlushRule, Topic, TopicId};
 use crate::broker::store::Store;
 use crate::broker::usage::Usage;
 use crate::broker::{Outcome, errors};
@@ -72,10 +72,10 @@ impl<F: Fs> Store<F> {
     /// Whether an append would create this topic, with more partitions than fit in a turn.
     #[inline]
     pub(in crate::broker) fn needs_long_creation(&self, topic: &[u8]) -> bool {
-        self.topics.last_named(topic).is_none()
+        self.logs.topics.last_named(topic).is_none()
             && self.partitions_of_new_topic() > TURN_PARTITIONS
             && self.creates_topics()
-            && self.topics.find(topic).is_none()
+            && self.logs.topics.find(topic).is_none()
     }
 
     /// Has the partitions made that a topic's file speaks of. The connection waits for the answer, if there is one.
@@ -99,7 +99,8 @@ impl<F: Fs> Store<F> {
             logs: Vec::new(),
         });
         if let Some(connection) = connection {
-            self.waiters
+            self.readers
+                .waiters
                 .park(connection, Wait::Parked(Parked::Made { number }), None);
         }
         Outcome::Parked
@@ -130,15 +131,16 @@ impl<F: Fs> Store<F> {
     /// Whether background work is creating or removing files of the topic.
     #[inline]
     pub(in crate::broker) fn has_file_work(&self, topic: &[u8]) -> bool {
-        if self.making.is_empty() && self.removals.topics.is_empty() {
+        if self.making.is_empty() && self.logs.removals.topics.is_empty() {
             return false;
         }
         let created = self.making.iter().map(|making| making.file.name.as_str());
         let deleted = self
+            .logs
             .removals
             .topics
             .iter()
-            .filter(|_| self.removals.is_due())
+            .filter(|_| self.logs.removals.is_due())
             .map(|removal| removal.deletion.topic());
         created.chain(deleted).any(|name| name.as_bytes() == topic)
     }
@@ -170,17 +172,18 @@ impl<F: Fs> Store<F> {
         let file = &making.file;
         let next = making.had() + u32::try_from(making.logs.len()).unwrap_or(u32::MAX);
         let end = file.partitions.min(next.saturating_add(SLICE_PARTITIONS));
-        self.data_dir
+        self.logs
+            .data_dir
             .make_partitions(file, next..end, &making.is_new)?;
-        self.context.gather_new_dirs();
+        self.logs.context.gather_new_dirs();
         let opened = self.open_new_logs(&file.name, next..end, &making.overrides, now);
-        let synced = self.context.sync_new_dirs();
+        let synced = self.logs.context.sync_new_dirs();
         making.logs.extend(opened?);
         synced?;
         if end < file.partitions {
             return Ok(false);
         }
-        self.data_dir.sync_root()?;
+        self.logs.data_dir.sync_root()?;
         Ok(true)
     }
 
@@ -194,7 +197,7 @@ impl<F: Fs> Store<F> {
             Some((id, from)) => self.register_partitions(id, from, making.logs),
         }
         if let Some(connection) = making.connection {
-            self.waiters.wake_one(connection);
+            self.readers.waiters.wake_one(connection);
         }
     }
 
@@ -207,7 +210,7 @@ impl<F: Fs> Store<F> {
             Some((id, _)) => self.take_back_change(id),
         }
         match making.connection {
-            Some(connection) => self.waiters.end_one(connection, error),
+            Some(connection) => self.readers.waiters.end_one(connection, error),
             None => log::warn!("topic={name} was not created: {}", error.message),
         }
     }
@@ -220,13 +223,15 @@ impl<F: Fs> Store<F> {
         logs: Vec<Log<F>>,
         now: Now,
     ) -> TopicId {
-        let in_force = self.in_force(Some(&overrides));
+        let in_force = self.logs.in_force(Some(&overrides));
         let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
         if config.cleanup.compacts() {
-            self.cleaner.wake(now.mono);
+            self.upkeep.cleaner.wake(now.mono);
         }
         // A copied topic file repeats an id, and requests by id must not reach the wrong topic.
-        let unique_id = file.id.filter(|id| self.topics.find_uuid(*id).is_none());
+        let unique_id = file
+            .id
+            .filter(|id| self.logs.topics.find_uuid(*id).is_none());
         let topic = Topic {
             name: file.name.as_str().into(),
             uuid: unique_id.unwrap_or_else(|| derived_id(&self.cluster_id(), &file.name)),
@@ -236,18 +241,18 @@ impl<F: Fs> Store<F> {
             partitions: Vec::new(),
             sticky: Sticky::default(),
             usage: Usage {
-                recreated: self.topics.was_deleted(&file.name).then_some(now.mono),
+                recreated: self.logs.topics.was_deleted(&file.name).then_some(now.mono),
                 ..Usage::default()
             },
             flush,
             is_doubtful: false,
         };
-        let id = self.topics.insert(topic);
+        let id = self.logs.topics.insert(topic);
         let keys = (0..)
             .zip(logs)
-            .map(|(number, log)| self.partitions.insert(Partition::new(log, id, number)));
+            .map(|(number, log)| self.logs.partitions.insert(Partition::new(log, id, number)));
         let keys = keys.collect();
-        if let Some(topic) = self.topics.get_mut(id) {
+        if let Some(topic) = self.logs.topics.get_mut(id) {
             topic.partitions = keys;
         }
         id

@@ -12,10 +12,11 @@ use crate::api::{
 };
 use crate::broker::configs::Overrides;
 use crate::broker::errors;
-use crate::broker::partition::Partition;
-use crate::broker::registry::{Topic, check_own_name};
+use crate::broker::logs::admission::ensure_spare;
+use crate::broker::logs::partition::Partition;
+use crate::broker::logs::registry::{Topic, check_own_name};
+use crate::broker::state_topics::{STATE_CONFIGS, is_state_topic};
 use crate::broker::store::Store;
-use crate::broker::write::append::ensure_spare;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
 use crate::storage::Log;
@@ -30,23 +31,23 @@ impl<F: Fs> Store<F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.check_served(target.topic)?;
+        self.logs.check_served(target.topic)?;
         self.check_first_append(
             check_own_name(target.topic)?,
             target.partition,
             payload,
             now,
         )?;
-        if let Some(max_ms) = self.in_force(None).max_age_ms() {
-            self.check_max_age(max_ms, payload, now)?;
+        if let Some(max_ms) = self.logs.in_force(None).max_age_ms() {
+            self.logs.check_max_age(max_ms, payload, now)?;
         }
-        self.look_at_owner(now)?;
-        ensure_spare(&self.data_dir)
+        self.logs.look_at_owner(now)?;
+        ensure_spare(&self.logs.data_dir)
     }
 
     /// Whether a topic's overrides may change from `old` to `new`. Lists that do not grow are accepted even above their limit.
     fn check_overrides(&self, old: &Overrides, new: &Overrides) -> Result<(), RequestError> {
-        self.in_force(Some(new)).check()?;
+        self.logs.in_force(Some(new)).check()?;
         let more = new.text_bytes().saturating_sub(old.text_bytes());
         if more == 0 {
             return Ok(());
@@ -54,7 +55,7 @@ impl<F: Fs> Store<F> {
         let pending: usize = self.making.iter().map(Making::text_bytes).sum();
         let left = REPLICA_LIST_BYTES
             .max
-            .saturating_sub(self.topics.text_bytes() + pending);
+            .saturating_sub(self.logs.topics.text_bytes() + pending);
         if more <= left {
             return Ok(());
         }
@@ -67,6 +68,7 @@ impl<F: Fs> Store<F> {
             return Ok(());
         }
         let raised = self
+            .logs
             .data_dir
             .checkpoints()
             .raise_format(FORMAT_3, "topic settings of Kafka 4");
@@ -75,14 +77,14 @@ impl<F: Fs> Store<F> {
 
     /// Only the log can tell this to the users of Kafka's admin clients.
     fn warn_of_codec(&self, topic: &str, overrides: &Overrides) {
-        if let Some(warning) = self.in_force(Some(overrides)).ignored_codec() {
+        if let Some(warning) = self.logs.in_force(Some(overrides)).ignored_codec() {
             log::warn!("topic={topic}: {warning}");
         }
     }
 
     /// TOPICS.
     pub(super) fn list_topics(&self) -> Response {
-        let topics = self.topics.iter().map(|topic| self.topic_info(topic));
+        let topics = self.logs.topics.iter().map(|topic| self.topic_info(topic));
         Response::Topics(topics.collect())
     }
 
@@ -98,12 +100,12 @@ impl<F: Fs> Store<F> {
 
     fn partitions_of<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = &'a Partition<F>> {
         let keys = topic.partitions.iter();
-        keys.filter_map(|&key| self.partitions.get(key))
+        keys.filter_map(|&key| self.logs.partitions.get(key))
     }
 
     /// The first topic whose name comes after that one, or the first of all: a long list is made with it in pieces.
     pub(super) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
-        let mut topics = self.topics.from(name.unwrap_or_default());
+        let mut topics = self.logs.topics.from(name.unwrap_or_default());
         let topic = topics.find(|topic| Some(topic.name.as_bytes()) != name)?;
         Some(self.topic_summary(topic))
     }
@@ -117,7 +119,7 @@ impl<F: Fs> Store<F> {
     }
 
     pub(super) fn topic_summary(&self, topic: &Topic) -> TopicSummary {
-        let in_force = self.in_force(Some(&topic.overrides));
+        let in_force = self.logs.in_force(Some(&topic.overrides));
         let health = self.partitions_of(topic).map(Partition::health).max();
         TopicSummary {
             info: self.topic_info(topic),
@@ -129,8 +131,9 @@ impl<F: Fs> Store<F> {
 
     /// DESCRIBE.
     pub(super) fn describe_topic(&self, name: &[u8]) -> Result<Response, RequestError> {
-        let (_, topic) = self.find_topic(name)?;
-        let configs: Vec<(_, _, ConfigSource)> = self.in_force(Some(&topic.overrides)).describe();
+        let (_, topic) = self.logs.find_topic(name)?;
+        let configs: Vec<(_, _, ConfigSource)> =
+            self.logs.in_force(Some(&topic.overrides)).describe();
         let partitions = self.partitions_of(topic);
         Ok(Response::Described {
             configs,
@@ -140,18 +143,19 @@ impl<F: Fs> Store<F> {
 
     /// The id of the data directory, made once and kept in broker.properties.
     pub(in crate::broker) fn cluster_id(&self) -> String {
-        let identity = self.data_dir.identity();
+        let identity = self.logs.data_dir.identity();
         identity.map_or_else(String::new, |identity| identity.cluster_id.clone())
     }
 
     /// What tells a topic from an earlier one of its name.
     pub(in crate::broker) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
-        Some(self.topics.named(topic)?.uuid)
+        Some(self.logs.topics.named(topic)?.uuid)
     }
 
     /// Every topic with the number of its partitions.
     pub(in crate::broker) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
-        self.topics
+        self.logs
+            .topics
             .iter()
             .map(|topic| (&*topic.name, topic.partition_count()))
     }
@@ -163,28 +167,31 @@ impl<F: Fs> Store<F> {
         partition: u32,
     ) -> impl Iterator<Item = (&'a str, PartitionFigures)> {
         let first = usize::try_from(partition).unwrap_or(usize::MAX);
-        self.topics.from(topic.as_bytes()).flat_map(move |found| {
-            let first = if *found.name == *topic { first } else { 0 };
-            let keys = found.partitions.iter().skip(first);
-            keys.filter_map(|&key| {
-                let partition = self.partitions.get(key)?;
-                let figures = PartitionFigures {
-                    info: partition.info(),
-                    traffic: partition.traffic,
-                };
-                Some((&*found.name, figures))
+        self.logs
+            .topics
+            .from(topic.as_bytes())
+            .flat_map(move |found| {
+                let first = if *found.name == *topic { first } else { 0 };
+                let keys = found.partitions.iter().skip(first);
+                keys.filter_map(|&key| {
+                    let partition = self.logs.partitions.get(key)?;
+                    let figures = PartitionFigures {
+                        info: partition.info(),
+                        traffic: partition.traffic,
+                    };
+                    Some((&*found.name, figures))
+                })
             })
-        })
     }
 
     /// How many partitions a topic has; `None` where there is no such topic.
     pub(in crate::broker) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
-        Some(self.topics.named(topic)?.partition_count())
+        Some(self.logs.topics.named(topic)?.partition_count())
     }
 
     /// The numbers of a topic's partitions that could not be opened, ascending.
     pub(in crate::broker) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
-        let topic = self.topics.named(topic);
+        let topic = self.logs.topics.named(topic);
         let all = topic
             .into_iter()
             .flat_map(|topic| self.partitions_of(topic));
@@ -193,44 +200,33 @@ impl<F: Fs> Store<F> {
             .collect()
     }
 
-    pub(in crate::broker) fn is_offline(&self, key: PartitionKey) -> bool {
-        self.log(key).is_some_and(Log::is_offline)
-    }
-
-    /// Readers of a whole topic skip its offline partitions. This refuses them if there is no other.
-    pub(in crate::broker) fn check_any_online(&mut self, topic: &[u8]) -> Result<(), RequestError> {
-        let keys = &self.find_topic(topic)?.1.partitions;
-        match keys.first() {
-            Some(&first) if keys.iter().all(|&key| self.is_offline(key)) => {
-                self.written(first).map(drop)
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Whether `cleanup.policy` lets old records of a partition go, whatever their keys.
     ///
     /// # Errors
     /// No such partition.
     pub(in crate::broker) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
-        let (key, _) = self.find_partition(target)?;
-        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let (key, _) = self.logs.find_partition(target)?;
+        let partition = self
+            .logs
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?;
         Ok(partition.log.config().cleanup.deletes())
     }
 
     /// Whether a write to a topic that is missing creates it.
     pub(in crate::broker) fn creates_topics(&self) -> bool {
-        self.in_force(None).creates_topics()
+        self.logs.in_force(None).creates_topics()
     }
 
     /// How many partitions a topic gets where nothing is said.
     pub(in crate::broker) fn partitions_of_new_topic(&self) -> u32 {
-        self.in_force(None).partitions()
+        self.logs.in_force(None).partitions()
     }
 
     /// What is in force where a topic sets nothing, and the broker's own configs: name, value, where it comes from.
     pub(in crate::broker) fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
-        self.in_force(None).describe_all()
+        self.logs.in_force(None).describe_all()
     }
 
     /// Whether a topic could be created like that. Nothing is changed.
@@ -244,7 +240,7 @@ impl<F: Fs> Store<F> {
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
         let name = check_own_name(name)?;
-        if self.topics.find(name.as_bytes()).is_some() {
+        if self.logs.topics.find(name.as_bytes()).is_some() {
             let words = format!("topic {name} already exists");
             return Err(RequestError::new(ErrorCode::TopicExists, words)
                 .with_advice(format!("; DESCRIBE {name} shows it")));
@@ -265,7 +261,7 @@ impl<F: Fs> Store<F> {
         count: u32,
     ) -> Result<(), RequestError> {
         let name = check_own_name(name)?;
-        let (_, topic) = self.find_topic(name.as_bytes())?;
+        let (_, topic) = self.logs.find_topic(name.as_bytes())?;
         self.check_limits(name, count, topic.partition_count())
     }
 
@@ -279,23 +275,9 @@ impl<F: Fs> Store<F> {
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
         check_own_name(name)?;
-        let (_, topic) = self.find_topic(name)?;
+        let (_, topic) = self.logs.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
         self.check_overrides(&topic.overrides, &overrides)
-    }
-
-    /// A topic's partitions; none if it does not exist.
-    pub(in crate::broker) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
-        let topic = self.topics.named(topic.as_bytes());
-        topic.map_or(&[], |topic| &topic.partitions)
-    }
-
-    pub(in crate::broker) fn partition_key(
-        &self,
-        topic: &str,
-        number: u32,
-    ) -> Option<PartitionKey> {
-        self.partition_keys(topic).get(number as usize).copied()
     }
 
     pub(in crate::broker) fn progress_in(
@@ -303,7 +285,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
         committed: Option<i64>,
     ) -> GroupProgress {
-        let log = self.log(key);
+        let log = self.logs.log(key);
         let (earliest, latest) = log.map_or((0, 0), |log| {
             (log.log_start_offset(), log.last_stable_offset())
         });
@@ -331,7 +313,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<i64>, RequestError> {
-        self.ask_log(target, Log::largest_of_all)
+        self.logs.ask_log(target, Log::largest_of_all)
     }
 
     /// The producers that a partition knows, and those with an open transaction in it.
@@ -339,8 +321,8 @@ impl<F: Fs> Store<F> {
         &mut self,
         target: Target<'_>,
     ) -> Result<Vec<ProducerDescription>, RequestError> {
-        let (key, _) = self.find_partition(target)?;
-        let log = &self.written(key)?.log;
+        let (key, _) = self.logs.find_partition(target)?;
+        let log = &self.logs.written(key)?.log;
         let open = log.open_transactions().map(|open| (open.producer, -1, -1));
         let all =
             log.active_producers()
@@ -359,5 +341,13 @@ impl<F: Fs> Store<F> {
         all.order_by_key(|described| described.producer.id);
         all.dedup_by_key(|described| described.producer.id);
         Ok(all)
+    }
+
+    /// The partition count and settings of a topic that an append creates.
+    pub(super) fn automatic_topic(&self, name: &[u8]) -> Result<(u32, Overrides), RequestError> {
+        if is_state_topic(name) {
+            return Ok((1, Overrides::of_topic(STATE_CONFIGS)?));
+        }
+        Ok((self.partitions_of_new_topic(), Overrides::default()))
     }
 }

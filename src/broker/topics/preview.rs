@@ -120,14 +120,14 @@ impl<F: Fs> Store<F> {
         budget: Budget,
         now: Now,
     ) -> Result<Option<Vec<String>>, RequestError> {
-        let (_, topic) = self.find_topic(&preview.topic)?;
+        let (_, topic) = self.logs.find_topic(&preview.topic)?;
         let (old, keys) = (topic.overrides.clone(), topic.partitions.clone());
         let new = old.altered(&preview.changes())?;
-        let config = self.in_force_for_deletion(Some(&new)).log_settings();
+        let config = self.logs.in_force_for_deletion(Some(&new)).log_settings();
         for key in keys.into_iter().skip(preview.next_partition) {
             work::charge(work::CALL);
             let mut is_read = false;
-            if let Ok(partition) = self.written(key) {
+            if let Ok(partition) = self.logs.written(key) {
                 if !partition.log.preload_segments(Some(i64::MAX), budget) {
                     return Ok(None);
                 }
@@ -142,7 +142,10 @@ impl<F: Fs> Store<F> {
                 return Ok(None);
             }
         }
-        let (old, new) = (self.in_force(Some(&old)), self.in_force(Some(&new)));
+        let (old, new) = (
+            self.logs.in_force(Some(&old)),
+            self.logs.in_force(Some(&new)),
+        );
         Ok(Some(self.effects(preview, old, new, now)))
     }
 
@@ -177,8 +180,8 @@ impl<F: Fs> Store<F> {
         if config.compacts_now() {
             effects.push(preview.compaction_effect(&config));
         }
-        if self.settings.retention_total_bytes > 0 && new.allows_deletion() {
-            effects.push(format!("The broker also deletes the oldest segments whenever all topics together exceed {}.", format_bytes(self.settings.retention_total_bytes)));
+        if self.logs.settings.retention_total_bytes > 0 && new.allows_deletion() {
+            effects.push(format!("The broker also deletes the oldest segments whenever all topics together exceed {}.", format_bytes(self.logs.settings.retention_total_bytes)));
         }
         if preview.unreadable_partitions > 0 {
             effects.push(format!(

@@ -9,7 +9,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 use std::{io, mem};
 
-use crate::broker::store::Store;
+use super::retention::Retention;
+use crate::broker::logs::Logs;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::last_backup::Kind;
 use crate::storage::data_dir::lineage::DIRECTORY_ID;
@@ -93,39 +94,53 @@ impl Backup {
             BackupChannel::Point => &mut self.point,
         }
     }
-}
 
-impl<F: Fs> Store<F> {
-    /// Starts or ends the pauses for backups.
-    pub(in crate::broker) fn backup_slice(&mut self, now: Duration) {
-        if now < self.backup.next_check || self.ownership.is_refused() {
-            return;
-        }
-        let is_first_check = self.backup.next_check.is_zero();
-        self.backup.next_check = now + CHECK_INTERVAL;
+    pub(super) fn is_check_due(&self, now: Duration) -> bool {
+        self.next_check <= now
+    }
+
+    /// Checks the locks, and starts or ends the pauses. A journal that startup could not replay is
+    /// *kept*, and a backup must then copy it.
+    pub(super) fn check<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        retention: &Retention,
+        is_journal_kept: bool,
+        now: Duration,
+    ) {
+        let is_first_check = self.next_check.is_zero();
+        self.next_check = now + CHECK_INTERVAL;
         for channel in BackupChannel::ALL {
-            *self.backup.state(channel) = self.check_backup_channel(channel, now);
+            *self.state(channel) =
+                self.check_channel(logs, retention, is_journal_kept, channel, now);
         }
-        let is_paused = self.backup.paused_until().is_some();
-        self.context.are_snapshots_paused.set(is_paused);
-        if is_first_check || self.backup.is_continuous || self.backup.point != State::Idle {
-            let result = self.settings.data_dir.join(Kind::Continuous.file_name());
-            self.backup.is_continuous = self.fs.exists(&result).unwrap_or(false);
+        let is_paused = self.paused_until().is_some();
+        logs.context.are_snapshots_paused.set(is_paused);
+        if is_first_check || self.is_continuous || self.point != State::Idle {
+            let result = logs.settings.data_dir.join(Kind::Continuous.file_name());
+            self.is_continuous = logs.fs.exists(&result).unwrap_or(false);
         }
     }
 
     /// Returns the channel's next state.
-    fn check_backup_channel(&mut self, channel: BackupChannel, now: Duration) -> State {
-        let root = &self.settings.data_dir;
-        let is_requested = self.fs.is_locked(&root.join(channel.lock()));
-        let is_urgent = is_requested && self.is_retention_urgent();
+    fn check_channel<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        retention: &Retention,
+        is_journal_kept: bool,
+        channel: BackupChannel,
+        now: Duration,
+    ) -> State {
+        let root = &logs.settings.data_dir;
+        let is_requested = logs.fs.is_locked(&root.join(channel.lock()));
+        let is_urgent = is_requested && retention.is_urgent(logs);
         let has_space = || {
-            let free = self.fs.free_bytes(root).unwrap_or(u64::MAX);
-            free > self.settings.min_free_bytes && !is_urgent
+            let free = logs.fs.free_bytes(root).unwrap_or(u64::MAX);
+            free > logs.settings.min_free_bytes && !is_urgent
         };
-        let state = match *self.backup.state(channel) {
+        let state = match *self.state(channel) {
             State::Idle if is_requested && has_space() => {
-                let until = match self.write_backup_ends(channel) {
+                let until = match self.write_backup_ends(logs, is_journal_kept, channel) {
                     Ok(()) => now + PAUSE_MAX,
                     Err(error) => {
                         let name = channel.response();
@@ -137,7 +152,7 @@ impl<F: Fs> Store<F> {
                 State::Paused { until }
             }
             State::Paused { until } if !is_requested || now >= until || !has_space() => {
-                if self.remove_backup_response(channel) {
+                if self.remove_backup_response(logs, channel) {
                     log::debug!("the pause for a backup has ended");
                     State::Expired
                 } else {
@@ -153,21 +168,21 @@ impl<F: Fs> Store<F> {
     }
 
     /// Tells all backups that their ends no longer hold.
-    pub(in crate::broker) fn remove_backup_ends(&mut self) {
+    pub(in crate::broker) fn remove_backup_ends<F: Fs>(&mut self, logs: &Logs<F>) {
         for channel in BackupChannel::ALL {
-            self.remove_backup_response(channel);
+            self.remove_backup_response(logs, channel);
         }
     }
 
     /// Returns whether the file is gone. If not, cleanup is paused until a later check removes it.
-    fn remove_backup_response(&mut self, channel: BackupChannel) -> bool {
+    fn remove_backup_response<F: Fs>(&mut self, logs: &Logs<F>, channel: BackupChannel) -> bool {
         let name = channel.response();
-        let path = self.settings.data_dir.join(name);
-        if self.fs.exists(&path).unwrap_or(true)
-            && let Err(error) = self.fs.remove_file(&path)
+        let path = logs.settings.data_dir.join(name);
+        if logs.fs.exists(&path).unwrap_or(true)
+            && let Err(error) = logs.fs.remove_file(&path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            if mem::replace(self.backup.state(channel), OVERDUE) != OVERDUE {
+            if mem::replace(self.state(channel), OVERDUE) != OVERDUE {
                 log::warn!("cleanup is paused until {name} can be removed: {error}");
             }
             return false;
@@ -176,14 +191,19 @@ impl<F: Fs> Store<F> {
     }
 
     /// Needs no sync: a power cut also ends the backup.
-    fn write_backup_ends(&mut self, channel: BackupChannel) -> io::Result<()> {
-        let mut whole: Vec<_> = self.unserved.keys().cloned().collect();
-        if self.journal.is_kept() {
+    fn write_backup_ends<F: Fs>(
+        &mut self,
+        logs: &Logs<F>,
+        is_journal_kept: bool,
+        channel: BackupChannel,
+    ) -> io::Result<()> {
+        let mut whole: Vec<_> = logs.unserved.keys().cloned().collect();
+        if is_journal_kept {
             whole.extend(JOURNAL.map(|file| format!("./{file}")));
         }
         let mut text = String::new();
-        for partition in self.partitions.iter() {
-            let Some(topic) = self.topics.get(partition.topic) else {
+        for partition in logs.partitions.iter() {
+            let Some(topic) = logs.topics.get(partition.topic) else {
                 continue;
             };
             let (name, number, log) = (&topic.name, partition.number, &partition.log);
@@ -204,9 +224,9 @@ impl<F: Fs> Store<F> {
             let _ = writeln!(text, "whole {name}");
         }
         text.push_str("end\n");
-        self.remove_backup_response(channel);
-        let path = self.settings.data_dir.join(channel.response());
-        self.fs
+        self.remove_backup_response(logs, channel);
+        let path = logs.settings.data_dir.join(channel.response());
+        logs.fs
             .open(&path, OpenMode::CreateNew)?
             .write_all_at(text.as_bytes(), 0)
     }

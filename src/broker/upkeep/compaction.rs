@@ -1,37 +1,38 @@
-//! Compaction: one round at a time, of the dirtiest partition that is due, a bounded slice a turn.
+//! Compaction. The cleaner runs one *round* at a time, on the dirtiest partition that is due, and a
+//! bounded slice of it in each turn. One scan of all partitions ranks those that are due, and that
+//! ranking serves for many rounds.
 //!
-//! One look at all partitions ranks those that are due, and serves for many rounds.
-//!
-//! What cannot be cleaned (damage, an error of the disk) is quarantined until a restart or an ALTER of its topic: it must not keep
-//! the others from being cleaned. A full disk is no such error: what finds no room is tried again after a rest, behind all others.
+//! A partition that cannot be cleaned because of damage or a disk error is quarantined until a
+//! restart or an ALTER of its topic, so that it does not hold up the others. A full disk is no such
+//! error: a partition that finds no room is retried after a backoff, and after all others.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
+use super::BUSY_TIME;
 use crate::api::{Now, PartitionKey};
-use crate::broker::store::Store;
+use crate::broker::configs::Config;
+use crate::broker::logs::disk_space::APPEND_ROOM_BYTES;
+use crate::broker::logs::registry::TopicId;
+use crate::broker::logs::{DISK_POLL, Logs};
+use crate::broker::read::waiters::Waiters;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
 use crate::storage::cleanup::compaction::{CleanProgress, Cleaning, Replaced};
 use crate::storage::{Error, Log};
 
-use super::retention::APPEND_ROOM_BYTES;
-use super::{BUSY_TIME, DISK_POLL};
-use crate::broker::configs::Config;
-use crate::broker::registry::TopicId;
-
 /// Bytes that a slice reads.
 const SLICE_BYTES: u64 = 128 * 1024;
 
-/// Looking for what is due goes on in the next turn after so long, ...
+/// The scan for due partitions continues in the next turn after this time, ...
 const CHOOSE_TIME: Duration = Duration::from_millis(1);
 
-/// ... and after so many partitions.
+/// ... or after this many partitions.
 const CHOOSE_LOOKS: usize = 64;
 
-/// A ranking is used for this long per partition that it looked at. That is hundreds of times what
+/// A ranking is used for this long per scanned partition. That is hundreds of times what
 /// it cost, and a partition that has become the dirtiest still need not wait for all others.
 const RANKING_LIFETIME: Duration = Duration::from_millis(10);
 
@@ -41,11 +42,24 @@ const REST_MIN: Duration = Duration::from_millis(10);
 /// Segments are joined up to this size even without room, so that tiny ones do not pile up.
 const MERGE_BYTES_MIN: u64 = 1 << 20;
 
-/// The cleaner.
+/// Totals since the start.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct CleanerMetrics {
+    /// The rounds that have begun, and their slices.
+    pub(in crate::broker) runs: u64,
+    pub(in crate::broker) slices: u64,
+    /// The records that finished rounds have read, and those that they kept.
+    pub(in crate::broker) records_before: u64,
+    pub(in crate::broker) records_after: u64,
+    /// The bytes of the segments that they replaced, and of the replacements.
+    pub(in crate::broker) bytes_before: u64,
+    pub(in crate::broker) bytes_after: u64,
+}
+
 #[derive(Debug)]
 pub(in crate::broker) struct Cleaner<F: Fs> {
     state: State<F>,
-    /// The partitions that were found to be due. Once all were looked at, the best is the last.
+    /// The partitions that were found to be due. After the scan, the best is the last.
     ranking: Vec<Candidate>,
     ranking_expires: Duration,
     /// Partitions that are not cleaned until a restart.
@@ -53,17 +67,18 @@ pub(in crate::broker) struct Cleaner<F: Fs> {
     /// Partitions whose last round found no room on the disk.
     starved: BTreeSet<PartitionKey>,
     /// Partitions that were sealed to make room.
-    pub(super) sealed_early: BTreeSet<PartitionKey>,
+    sealed_early: BTreeSet<PartitionKey>,
     /// Tables whose early round found no room. That is no failure, and each attempt nearly fills
     /// the disk, so the next waits for room, another early seal, a low disk or the regular time.
-    pub(super) postponed: BTreeSet<PartitionKey>,
+    postponed: BTreeSet<PartitionKey>,
+    pub(in crate::broker) metrics: CleanerMetrics,
 }
 
 #[derive(Debug)]
 enum State<F: Fs> {
-    /// Nothing is due; when to look again. `None`: no topic is compacted.
+    /// Nothing is due until the next scan. `None` if no topic is compacted.
     Resting(Option<Duration>),
-    /// Looking for the partitions that are due, among `total`.
+    /// Scanning `total` partitions for those that are due.
     Choosing { left: Vec<PartitionKey>, total: u32 },
     /// Between two rounds of one ranking.
     Ranked,
@@ -71,7 +86,7 @@ enum State<F: Fs> {
     Running(PartitionKey, Box<Cleaning<F>>, Duration),
 }
 
-/// A partition that is due. Of two the better is the one that may find room, then the dirtier.
+/// A partition that is due. Those that may find room rank first, and among them the dirtiest.
 #[derive(Debug, Clone, Copy)]
 struct Candidate {
     rank: (bool, f64),
@@ -79,7 +94,7 @@ struct Candidate {
 }
 
 impl<F: Fs> Cleaner<F> {
-    pub(in crate::broker) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             state: State::Resting(None),
             ranking: Vec::new(),
@@ -88,10 +103,11 @@ impl<F: Fs> Cleaner<F> {
             starved: BTreeSet::new(),
             sealed_early: BTreeSet::new(),
             postponed: BTreeSet::new(),
+            metrics: CleanerMetrics::default(),
         }
     }
 
-    /// When there is something to do; `None` for never.
+    /// When the next slice is due; `None` for never.
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
         match &self.state {
             State::Resting(due) => *due,
@@ -100,14 +116,15 @@ impl<F: Fs> Cleaner<F> {
         }
     }
 
-    /// A topic is compacted from now on.
+    /// Schedules a scan, because a partition may have become due.
     pub(in crate::broker) fn wake(&mut self, mono: Duration) {
         if let State::Resting(due) = &mut self.state {
             *due = Some(due.map_or(mono, |due| due.min(mono)));
         }
     }
 
-    /// The partition's configs changed, or its log was reopened: whatever kept it from being cleaned is forgotten.
+    /// Forgets what kept a partition from being cleaned, because its configs have changed or its
+    /// log was reopened.
     pub(in crate::broker) fn release(&mut self, key: PartitionKey) {
         self.quarantined.remove(&key);
         self.starved.remove(&key);
@@ -115,14 +132,18 @@ impl<F: Fs> Cleaner<F> {
         self.postponed.remove(&key);
     }
 
-    /// Whether a round goes on.
+    /// Whether a round is running.
     pub(in crate::broker) fn is_running(&self) -> bool {
         matches!(self.state, State::Running(..))
     }
 
-    /// Whether the round that goes on is of that partition.
+    /// Whether the running round cleans this partition.
     pub(in crate::broker) fn is_cleaning(&self, key: PartitionKey) -> bool {
         matches!(self.state, State::Running(cleaned, ..) if cleaned == key)
+    }
+
+    pub(super) fn is_sealed_early(&self, key: PartitionKey) -> bool {
+        self.sealed_early.contains(&key)
     }
 
     /// Whether the partition's last round failed.
@@ -130,73 +151,75 @@ impl<F: Fs> Cleaner<F> {
         self.quarantined.contains(&key) || self.starved.contains(&key)
     }
 
-    /// How many partitions are not cleaned though they should be.
+    /// The number of partitions that should be cleaned, but cannot be.
     pub(in crate::broker) fn uncleanable(&self) -> usize {
         self.quarantined.union(&self.starved).count()
     }
-}
 
-impl<F: Fs> Store<F> {
-    /// One slice of compaction.
-    pub(in crate::broker) fn cleaning_slice(&mut self, clock: &dyn Clock) {
+    /// Does one slice of the current state.
+    pub(in crate::broker) fn slice(
+        &mut self,
+        logs: &mut Logs<F>,
+        waiters: &mut Waiters,
+        clock: &dyn Clock,
+    ) {
         let started = clock.now();
-        match &self.cleaner.state {
+        match &self.state {
             State::Resting(due) if due.is_none_or(|due| due > started.mono) => {}
-            State::Resting(_) => self.begin_choosing(started),
-            State::Choosing { .. } => self.choose(clock),
+            State::Resting(_) => self.begin_choosing(logs, started),
+            State::Choosing { .. } => self.choose(logs, clock),
             State::Ranked => {
-                self.context
+                logs.context
                     .backed_up_ms
-                    .set(self.running_backup_ms(started));
-                self.begin_round(started);
+                    .set(logs.running_backup_ms(started));
+                self.begin_round(logs, started);
             }
             State::Running(_, _, due) if *due > started.mono => {}
             &State::Running(key, ..) => {
-                let rest_min = self.clean(key, started);
-                self.pause(clock, started.mono, rest_min);
+                let rest_min = self.clean(logs, waiters, key, started);
+                self.pause(logs, clock, started.mono, rest_min);
             }
         }
     }
 
-    fn begin_choosing(&mut self, now: Now) {
-        let left = self.topics.keys(|topic| {
-            let in_force = self.in_force(Some(&topic.overrides));
+    fn begin_choosing(&mut self, logs: &Logs<F>, now: Now) {
+        let left = logs.topics.keys(|topic| {
+            let in_force = logs.in_force(Some(&topic.overrides));
             in_force.log_config().compacts_now()
         });
-        self.cleaner.ranking.clear();
-        self.cleaner.state = if left.is_empty() {
+        self.ranking.clear();
+        self.state = if left.is_empty() {
             State::Resting(None)
         } else {
-            self.context.backed_up_ms.set(self.running_backup_ms(now));
+            logs.context.backed_up_ms.set(logs.running_backup_ms(now));
             let total = left.len().try_into().unwrap_or(u32::MAX);
             State::Choosing { left, total }
         };
     }
 
-    fn rest(&mut self, mono: Duration) {
-        let backoff = self.in_force(None).time(Config::CleanerBackoffMs);
+    fn rest(&mut self, logs: &Logs<F>, mono: Duration) {
+        let backoff = logs.in_force(None).time(Config::CleanerBackoffMs);
         let due = mono.saturating_add(backoff.max(REST_MIN));
-        self.cleaner.state = State::Resting(Some(due));
+        self.state = State::Resting(Some(due));
     }
 
-    /// Looks at some partitions; after the last, begins a round with the dirtiest.
-    fn choose(&mut self, clock: &dyn Clock) {
+    /// Scans some partitions. After the last, begins a round on the best.
+    fn choose(&mut self, logs: &mut Logs<F>, clock: &dyn Clock) {
         let started = clock.now();
         for _ in 0..CHOOSE_LOOKS {
-            let State::Choosing { left, total } = &mut self.cleaner.state else {
+            let State::Choosing { left, total } = &mut self.state else {
                 return;
             };
             let Some(key) = left.pop() else {
-                self.cleaner.ranking_expires = started.mono + RANKING_LIFETIME * *total;
-                self.cleaner.ranking.reverse();
+                self.ranking_expires = started.mono + RANKING_LIFETIME * *total;
+                self.ranking.reverse();
                 // The bits of a positive float are in the order of its value.
-                self.cleaner
-                    .ranking
+                self.ranking
                     .order_by_key(|it| (it.rank.0, it.rank.1.to_bits()));
-                return self.begin_round(started);
+                return self.begin_round(logs, started);
             };
-            let candidate = self.candidate(key, started);
-            self.cleaner.ranking.extend(candidate);
+            let candidate = self.candidate(logs, key, started);
+            self.ranking.extend(candidate);
             if clock.now().mono.saturating_sub(started.mono) >= CHOOSE_TIME {
                 return;
             }
@@ -204,75 +227,69 @@ impl<F: Fs> Store<F> {
     }
 
     /// `None` unless the partition is due.
-    fn candidate(&mut self, key: PartitionKey, now: Now) -> Option<Candidate> {
+    fn candidate(&mut self, logs: &mut Logs<F>, key: PartitionKey, now: Now) -> Option<Candidate> {
         // A state log that could not be replayed must keep its gaps, which compaction would hide.
-        if self.cleaner.quarantined.contains(&key) || self.unserved.contains_key(self.place(key).0)
-        {
+        if self.quarantined.contains(&key) || logs.unserved.contains_key(logs.place(key).0) {
             return None;
         }
-        let is_postponed = self.cleaner.postponed.contains(&key);
+        let is_postponed = self.postponed.contains(&key);
         if is_postponed
-            && self.disk_room() < self.log(key)?.bytes()
-            && self.low_space().is_none()
-            && self.is_early(key, now)
+            && logs.disk_room() < logs.log(key)?.bytes()
+            && logs.low_space().is_none()
+            && is_early(logs, key, now)
         {
             return None;
         }
-        match self.partitions.get_mut(key)?.log.dirtiness(now.wall_ms) {
+        match logs.partitions.get_mut(key)?.log.dirtiness(now.wall_ms) {
             Ok(Some(found)) if found.is_due => {
-                let may_fit = !is_postponed && !self.cleaner.starved.contains(&key);
+                let may_fit = !is_postponed && !self.starved.contains(&key);
                 let rank = (may_fit, found.ratio);
                 return Some(Candidate { rank, key });
             }
-            // Whatever it had no room for, it is not wanted any more.
-            Ok(_) => drop(self.cleaner.starved.remove(&key)),
-            Err(error) => self.note_uncleanable(key, &error),
+            // The round that found no room is no longer needed.
+            Ok(_) => drop(self.starved.remove(&key)),
+            Err(error) => self.note_uncleanable(logs, key, &error),
         }
         None
     }
 
-    fn is_early(&mut self, key: PartitionKey, now: Now) -> bool {
-        let partition = self.partitions.get_mut(key);
-        partition.is_some_and(|it| it.log.is_compaction_early(now.wall_ms))
-    }
-
     /// After a round: continues with the ranking, or makes a new one.
-    fn plan_next_round(&mut self, now: Now) {
-        if self.cleaner.ranking.is_empty() || self.cleaner.ranking_expires <= now.mono {
-            self.begin_choosing(now);
+    fn plan_next_round(&mut self, logs: &Logs<F>, now: Now) {
+        if self.ranking.is_empty() || self.ranking_expires <= now.mono {
+            self.begin_choosing(logs, now);
         } else {
-            self.cleaner.state = State::Ranked;
+            self.state = State::Ranked;
         }
     }
 
-    fn begin_round(&mut self, now: Now) {
-        let map_bytes = self.in_force(None).value(Config::CleanerDedupeBufferSize);
-        let Some(Candidate { key, .. }) = self.cleaner.ranking.pop() else {
-            return self.rest(now.mono);
+    fn begin_round(&mut self, logs: &mut Logs<F>, now: Now) {
+        let map_bytes = logs.in_force(None).value(Config::CleanerDedupeBufferSize);
+        let Some(Candidate { key, .. }) = self.ranking.pop() else {
+            return self.rest(logs, now.mono);
         };
         // Its topic may have been altered or deleted since it was ranked.
-        let is_due = self.candidate(key, now).is_some();
-        let Some(partition) = self.partitions.get_mut(key).filter(|_| is_due) else {
-            self.cleaner.state = State::Ranked;
+        let is_due = self.candidate(logs, key, now).is_some();
+        let Some(partition) = logs.partitions.get_mut(key).filter(|_| is_due) else {
+            self.state = State::Ranked;
             return;
         };
         match Cleaning::begin(&mut partition.log, map_bytes.unsigned_abs(), now.wall_ms) {
             Ok(Some(cleaning)) => {
-                self.stats.cleaner_runs += 1;
-                self.cleaner.state = State::Running(key, Box::new(cleaning), Duration::ZERO);
+                self.metrics.runs += 1;
+                self.state = State::Running(key, Box::new(cleaning), Duration::ZERO);
             }
-            Ok(None) => self.rest(now.mono),
-            Err(error) => self.fail_round(key, &error, now),
+            Ok(None) => self.rest(logs, now.mono),
+            Err(error) => self.fail_round(logs, key, &error, now),
         }
     }
 
-    /// Sets when the next slice of a round is due: after `rest_min`, or later while clients are there.
-    fn pause(&mut self, clock: &dyn Clock, started: Duration, rest_min: Duration) {
-        let State::Running(_, _, due) = &mut self.cleaner.state else {
+    /// Schedules the round's next slice after `rest_min`, or later while clients are active.
+    fn pause(&mut self, logs: &Logs<F>, clock: &dyn Clock, started: Duration, rest_min: Duration) {
+        let State::Running(_, _, due) = &mut self.state else {
             return;
         };
         let now = clock.now().mono;
-        *due = if now.saturating_sub(self.last_heard) < BUSY_TIME {
+        *due = if now.saturating_sub(logs.last_heard) < BUSY_TIME {
             now.saturating_add(now.saturating_sub(started).max(rest_min))
         } else if rest_min > Duration::ZERO {
             now.saturating_add(rest_min)
@@ -281,15 +298,21 @@ impl<F: Fs> Store<F> {
         };
     }
 
-    /// A slice of a round. Returns how long the next has to wait at least.
-    fn clean(&mut self, key: PartitionKey, now: Now) -> Duration {
-        let is_table = self.log(key).is_some_and(|log| log.settings().is_table);
-        let free = is_table.then(|| self.data_dir.free_bytes().ok()).flatten();
-        let (free, min_free) = (free.unwrap_or(u64::MAX), self.settings.min_free_bytes);
+    /// Runs a slice of the round. Returns the shortest delay before the next.
+    fn clean(
+        &mut self,
+        logs: &mut Logs<F>,
+        waiters: &mut Waiters,
+        key: PartitionKey,
+        now: Now,
+    ) -> Duration {
+        let is_table = logs.log(key).is_some_and(|log| log.settings().is_table);
+        let free = is_table.then(|| logs.data_dir.free_bytes().ok()).flatten();
+        let (free, min_free) = (free.unwrap_or(u64::MAX), logs.settings.min_free_bytes);
         let missing = min_free
             .saturating_add(APPEND_ROOM_BYTES)
             .saturating_sub(free);
-        let Some(progress) = self.with_round(now.mono, |log, cleaning| {
+        let Some(progress) = self.with_round(logs, waiters, now.mono, |log, cleaning| {
             cleaning.merge_bytes_max = MERGE_BYTES_MIN.max(free.saturating_sub(min_free) / 2);
             // If appends lack room even without the copy, it may be the way out of a full disk.
             // An early round takes that risk only once they are refused.
@@ -304,103 +327,134 @@ impl<F: Fs> Store<F> {
             }
             cleaning.advance(log, SLICE_BYTES, now.wall_ms)
         }) else {
-            self.begin_choosing(now);
+            self.begin_choosing(logs, now);
             return Duration::ZERO;
         };
-        self.stats.cleaner_slices += u64::from(!matches!(progress, Ok(CleanProgress::Waiting)));
+        self.metrics.slices += u64::from(!matches!(progress, Ok(CleanProgress::Waiting)));
         match progress {
             Ok(CleanProgress::More) => {}
             Ok(CleanProgress::Waiting) => return DISK_POLL,
-            Ok(CleanProgress::Replacing(names)) => self.removals.files.free_names(&self.fs, &names),
-            Ok(CleanProgress::Replaced(replaced)) => self.doom_replaced(key, replaced, now.mono),
+            Ok(CleanProgress::Replacing(names)) => logs.removals.files.free_names(&logs.fs, &names),
+            Ok(CleanProgress::Replaced(replaced)) => {
+                self.doom_replaced(logs, key, replaced, now.mono);
+            }
             Ok(CleanProgress::Done(done)) => {
-                let stats = &mut self.stats;
-                stats.cleaner_records_before += done.records_before;
-                stats.cleaner_records_after += done.records_after;
-                stats.cleaner_bytes_before += done.bytes_before;
-                stats.cleaner_bytes_after += done.bytes_after;
-                self.cleaner.starved.remove(&key);
-                self.cleaner.postponed.remove(&key);
+                self.metrics.records_before += done.records_before;
+                self.metrics.records_after += done.records_after;
+                self.metrics.bytes_before += done.bytes_before;
+                self.metrics.bytes_after += done.bytes_after;
+                self.starved.remove(&key);
+                self.postponed.remove(&key);
                 if done.records_before > 0 {
-                    self.plan_next_round(now);
+                    self.plan_next_round(logs, now);
                 } else {
-                    // Nothing was there to be done: not again at once.
-                    self.rest(now.mono);
+                    // The round found no work, so do not repeat it at once.
+                    self.rest(logs, now.mono);
                 }
             }
-            Ok(CleanProgress::Aborted) => self.rest(now.mono),
-            Err(error) => self.fail_round(key, &error, now),
+            Ok(CleanProgress::Aborted) => self.rest(logs, now.mono),
+            Err(error) => self.fail_round(logs, key, &error, now),
         }
         Duration::ZERO
     }
 
-    /// [`Self::with_log`] for the log of the running round.
+    /// [`Logs::with_log`] for the log of the running round.
     fn with_round<T>(
         &mut self,
+        logs: &mut Logs<F>,
+        waiters: &mut Waiters,
         mono: Duration,
         operation: impl FnOnce(&mut Log<F>, &mut Cleaning<F>) -> T,
     ) -> Option<T> {
-        let mut state = std::mem::replace(&mut self.cleaner.state, State::Resting(None));
+        let mut state = std::mem::replace(&mut self.state, State::Resting(None));
         let result = match &mut state {
             State::Running(key, cleaning, _) => {
-                self.with_log(*key, mono, |log| operation(log, cleaning))
+                logs.with_log(waiters, *key, mono, |log| operation(log, cleaning))
             }
             _ => None,
         };
-        self.cleaner.state = state;
+        self.state = state;
         result
     }
 
-    fn doom_replaced(&mut self, key: PartitionKey, replaced: Replaced<F::File>, mono: Duration) {
-        let due = if self.cleaner.sealed_early.contains(&key) {
+    fn doom_replaced(
+        &mut self,
+        logs: &mut Logs<F>,
+        key: PartitionKey,
+        replaced: Replaced<F::File>,
+        mono: Duration,
+    ) {
+        let due = if self.sealed_early.contains(&key) {
             mono
         } else {
-            mono.saturating_add(self.delete_delay(key))
+            mono.saturating_add(logs.delete_delay(key))
         };
-        self.removals.files.doom(replaced.files, replaced.lent, due);
+        logs.removals.files.doom(replaced.files, replaced.lent, due);
     }
 
-    fn fail_round(&mut self, key: PartitionKey, error: &Error, now: Now) {
+    fn fail_round(&mut self, logs: &mut Logs<F>, key: PartitionKey, error: &Error, now: Now) {
         // A later round finds the index rebuilt.
-        let is_transient = self.log(key).is_some_and(Log::is_rebuilding_txn_index);
-        if error.is_disk_full() && self.is_early(key, now) {
-            self.cleaner.postponed.insert(key);
-            let (topic, number) = self.place(key);
+        let is_transient = logs.log(key).is_some_and(Log::is_rebuilding_txn_index);
+        if error.is_disk_full() && is_early(logs, key, now) {
+            self.postponed.insert(key);
+            let (topic, number) = logs.place(key);
             log::info!("topic={topic} partition={number} is not compacted early: {error}");
         } else if !is_transient {
-            self.note_uncleanable(key, error);
+            self.note_uncleanable(logs, key, error);
         }
-        self.rest(now.mono);
+        self.rest(logs, now.mono);
     }
 
-    /// Remembers why a partition is not cleaned now. Room and descriptors come back; whatever else it is needs somebody.
-    fn note_uncleanable(&mut self, key: PartitionKey, error: &Error) {
+    /// Records why a partition cannot be cleaned. A lack of space or descriptors passes by itself;
+    /// any other error needs an operator.
+    fn note_uncleanable(&mut self, logs: &Logs<F>, key: PartitionKey, error: &Error) {
         let until = if !error.is_disk_full() && !error.is_out_of_descriptors() {
-            self.cleaner.quarantined.insert(key);
+            self.quarantined.insert(key);
             "a restart or an ALTER"
-        } else if self.cleaner.starved.insert(key) {
+        } else if self.starved.insert(key) {
             "there is space"
         } else {
             return;
         };
-        let (topic, number) = self.place(key);
+        let (topic, number) = logs.place(key);
         log::error!("topic={topic} partition={number} is not compacted until {until}: {error}");
     }
 
-    /// Gives up a round in one of the topic's partitions.
-    pub(in crate::broker) fn abort_cleaning(&mut self, id: TopicId, mono: Duration) {
-        let State::Running(key, ..) = self.cleaner.state else {
+    /// Aborts the running round if it cleans one of the topic's partitions.
+    pub(in crate::broker) fn abort(
+        &mut self,
+        logs: &mut Logs<F>,
+        waiters: &mut Waiters,
+        id: TopicId,
+        mono: Duration,
+    ) {
+        let State::Running(key, ..) = self.state else {
             return;
         };
-        if self.partitions.get(key).is_none_or(|p| p.topic != id) {
+        if logs.partitions.get(key).is_none_or(|p| p.topic != id) {
             return;
         }
         if let Some(replaced) = self
-            .with_round(mono, |log, cleaning| cleaning.abandon(log))
+            .with_round(logs, waiters, mono, |log, cleaning| cleaning.abandon(log))
             .flatten()
         {
-            self.doom_replaced(key, replaced, mono);
+            self.doom_replaced(logs, key, replaced, mono);
         }
-        self.cleaner.state = State::Resting(Some(Duration::ZERO));
+        self.state = State::Resting(Some(Duration::ZERO));
     }
+
+    /// Skips the delays before the sync and the compaction of a segment that was just sealed.
+    pub(super) fn compact_soon(&mut self, logs: &mut Logs<F>, key: PartitionKey, mono: Duration) {
+        if logs.durability.sealed.get(&key).is_some() {
+            logs.durability.sealed.set(key, mono);
+        }
+        self.sealed_early.insert(key);
+        self.postponed.remove(&key);
+        self.wake(mono);
+    }
+}
+
+fn is_early<F: Fs>(logs: &mut Logs<F>, key: PartitionKey, now: Now) -> bool {
+    let partition = logs.partitions.get_mut(key);
+    partition.is_some_and(|it| it.log.is_compaction_early(now.wall_ms))
 }

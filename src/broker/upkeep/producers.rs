@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::api::PartitionKey;
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
 use crate::work::{self, Budget};
@@ -22,7 +22,7 @@ pub(in crate::broker) struct SnapshotQueue {
     /// With their bytes to replay, in ascending order.
     waiting: Vec<(u64, PartitionKey)>,
     /// Those whose snapshot a retention pass found stale. They come after the others.
-    pub(super) stale: BTreeSet<PartitionKey>,
+    stale: BTreeSet<PartitionKey>,
     in_flight: Option<PartitionKey>,
     not_before: Duration,
 }
@@ -32,15 +32,17 @@ impl SnapshotQueue {
         (self.in_flight.is_some() || !self.waiting.is_empty() || !self.stale.is_empty())
             .then_some(self.not_before)
     }
-}
 
-impl<F: Fs> Store<F> {
+    pub(super) fn add_stale(&mut self, key: PartitionKey) {
+        self.stale.insert(key);
+    }
+
     /// Queues the partitions with the most to replay, until the others are within the limit.
-    pub(in crate::broker) fn plan_snapshots(&mut self) {
-        let keys = self.partitions.keys_of(|it| it.log.replay_bytes() > 0);
+    pub(in crate::broker) fn plan<F: Fs>(&mut self, logs: &Logs<F>) {
+        let keys = logs.partitions.keys_of(|it| it.log.replay_bytes() > 0);
         let sizes = keys
             .into_iter()
-            .filter_map(|key| Some((self.log(key)?.replay_bytes(), key)));
+            .filter_map(|key| Some((logs.log(key)?.replay_bytes(), key)));
         let mut waiting: Vec<_> = sizes.collect();
         waiting.order_by(Ord::cmp);
         let mut total = 0;
@@ -48,73 +50,68 @@ impl<F: Fs> Store<F> {
             total += bytes;
             total > REPLAY_BYTES_MAX
         });
-        self.snapshots.waiting = waiting;
+        self.waiting = waiting;
     }
 
     /// Starts the next snapshot once the previous one is written.
-    pub(super) fn snapshot_slice(&mut self, now: Duration) {
-        let queue = &mut self.snapshots;
-        if queue.next_deadline().is_none_or(|due| due > now) {
+    pub(super) fn slice<F: Fs>(&mut self, logs: &mut Logs<F>, now: Duration) {
+        if self.next_deadline().is_none_or(|due| due > now) {
             return;
         }
-        queue.not_before = now + SNAPSHOT_INTERVAL;
-        let previous = queue.in_flight.and_then(|key| self.partitions.get_mut(key));
+        self.not_before = now + SNAPSHOT_INTERVAL;
+        let previous = self.in_flight.and_then(|key| logs.partitions.get_mut(key));
         if previous.is_some_and(|found| found.log.producer_state().is_storing()) {
             return;
         }
-        let largest = queue.waiting.pop().map(|(_, key)| key);
-        queue.in_flight = largest.or_else(|| queue.stale.pop_first());
-        if let Some(found) = queue.in_flight.and_then(|key| self.partitions.get_mut(key)) {
+        let largest = self.waiting.pop().map(|(_, key)| key);
+        self.in_flight = largest.or_else(|| self.stale.pop_first());
+        if let Some(found) = self.in_flight.and_then(|key| logs.partitions.get_mut(key)) {
             found.log.request_snapshot();
         }
     }
+}
 
-    pub(in crate::broker) fn has_too_many_producers(&self) -> bool {
-        self.context.producers.get() > self.context.producers_max.get()
+/// Continues the rebuild of one transaction index.
+pub(super) fn rebuild_slice<F: Fs>(logs: &mut Logs<F>) {
+    if !logs.context.has_damaged_txn_index.get() {
+        return;
     }
-
-    /// Continues the rebuild of one transaction index.
-    pub(super) fn rebuild_slice(&mut self) {
-        if !self.context.has_damaged_txn_index.get() {
-            return;
-        }
-        let mut logs = self.partitions.iter_mut().map(|found| &mut found.log);
-        match logs.find(|log| log.is_rebuilding_txn_index()) {
-            Some(log) => log.rebuild_txn_index(Budget::new(work::PHASE / 4)),
-            None => self.context.has_damaged_txn_index.set(false),
-        }
+    let mut all = logs.partitions.iter_mut().map(|found| &mut found.log);
+    match all.find(|log| log.is_rebuilding_txn_index()) {
+        Some(log) => log.rebuild_txn_index(Budget::new(work::PHASE / 4)),
+        None => logs.context.has_damaged_txn_index.set(false),
     }
+}
 
-    /// Evicts from the partitions with the most producers, so that a client that leaks producer ids does not cost others their deduplication.
-    pub(super) fn evict_producers(&mut self) {
-        if !self.has_too_many_producers() {
-            return;
+/// Evicts from the partitions with the most producers, so that a client that leaks producer ids does not cost others their deduplication.
+pub(super) fn evict_producers<F: Fs>(logs: &mut Logs<F>) {
+    if !logs.has_too_many_producers() {
+        return;
+    }
+    let max = logs.context.producers_max.get();
+    // Below the limit, so that the next producers need no recount.
+    let goal = max - max / 64;
+    let mut all: Vec<_> = logs
+        .partitions
+        .iter_mut()
+        .map(|partition| &mut partition.log)
+        .collect();
+    all.order_by_key(|log| Reverse(log.producer_count()));
+    let before: usize = all.iter().map(|log| log.producer_count()).sum();
+    let mut total = before;
+    let keep = all.first().map_or(0, |log| log.producer_count() * 3 / 4);
+    for log in all {
+        if total <= goal || log.producer_count() <= keep {
+            break;
         }
-        let max = self.context.producers_max.get();
-        // Below the limit, so that the next producers need no recount.
-        let goal = max - max / 64;
-        let mut logs: Vec<_> = self
-            .partitions
-            .iter_mut()
-            .map(|partition| &mut partition.log)
-            .collect();
-        logs.order_by_key(|log| Reverse(log.producer_count()));
-        let before: usize = logs.iter().map(|log| log.producer_count()).sum();
-        let mut total = before;
-        let keep = logs.first().map_or(0, |log| log.producer_count() * 3 / 4);
-        for log in logs {
-            if total <= goal || log.producer_count() <= keep {
-                break;
-            }
-            total -= log.producer_count() - keep;
-            log.producer_state().keep_newest(keep);
-        }
-        self.context.producers.set(total);
-        if total < before {
-            log::warn!(
-                "evicted producers={} of the limit of {max}; a retry by one of them can be stored twice, so reuse producers instead of creating new ones",
-                before - total
-            );
-        }
+        total -= log.producer_count() - keep;
+        log.producer_state().keep_newest(keep);
+    }
+    logs.context.producers.set(total);
+    if total < before {
+        log::warn!(
+            "evicted producers={} of the limit of {max}; a retry by one of them can be stored twice, so reuse producers instead of creating new ones",
+            before - total
+        );
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::api::{Now, PartitionKey};
 use crate::broker::configs::Config;
 use crate::broker::configs::keys::{VERIFY_ENABLE, VERIFY_INITIAL_DELAY_MS};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::fs::task::Task;
 use crate::storage::data_dir::scrub::{Pass, Place, ScrubState};
@@ -54,59 +54,39 @@ impl Scrub {
     pub(in crate::broker) fn completed_ms(&self) -> u64 {
         self.state.completed_ms.map_or(0, i64::unsigned_abs)
     }
-}
 
-/// `value * numerator / denominator`, without overflow.
-fn scaled(value: u64, numerator: u64, denominator: u64) -> u64 {
-    let product = u128::from(value) * u128::from(numerator);
-    u64::try_from(product / u128::from(denominator.max(1))).unwrap_or(u64::MAX)
-}
-
-impl<F: Fs> Store<F> {
     /// Applies the settings, and checks the stored findings again: they may have been repaired.
-    pub(in crate::broker) fn start_scrub(&mut self, now: Now) {
-        let settings = self.in_force(None);
+    pub(in crate::broker) fn start<F: Fs>(&mut self, logs: &mut Logs<F>, now: Now) {
+        let settings = logs.in_force(None);
         let is_enabled = settings.number(VERIFY_ENABLE) != 0;
         let delay = Duration::from_millis(settings.number(VERIFY_INITIAL_DELAY_MS).unsigned_abs());
-        self.context.checks_reads.set(is_enabled);
-        self.scrub.due = is_enabled.then(|| now.mono.saturating_add(delay));
-        let state = ScrubState::read(&self.fs, &self.settings.data_dir);
+        logs.context.checks_reads.set(is_enabled);
+        self.due = is_enabled.then(|| now.mono.saturating_add(delay));
+        let state = ScrubState::read(&logs.fs, &logs.settings.data_dir);
         for place in &state.findings {
-            if let Some(partition) = self
-                .key_at(place)
-                .and_then(|key| self.partitions.get_mut(key))
+            if let Some(partition) =
+                key_at(logs, place).and_then(|key| logs.partitions.get_mut(key))
             {
                 SegmentCheck::recheck(&mut partition.log, place.offset);
             }
         }
-        self.scrub.state = state;
-        if !self.data_dir.is_read_only() {
-            self.store_findings();
+        self.state = state;
+        if !logs.data_dir.is_read_only() {
+            self.store_findings(logs);
         }
-    }
-
-    fn key_at(&self, place: &Place) -> Option<PartitionKey> {
-        self.partition_key(&place.topic, place.partition)
-    }
-
-    fn total_bytes(&self) -> u64 {
-        self.partitions
-            .iter()
-            .map(|partition| partition.log.bytes())
-            .sum()
     }
 
     /// Starts a share if one is due.
-    pub(super) fn plan_scrub(&mut self, now: Now) {
-        if self.scrub.is_unsaved {
-            self.store_findings();
+    pub(super) fn plan<F: Fs>(&mut self, logs: &Logs<F>, now: Now) {
+        if self.is_unsaved {
+            self.store_findings(logs);
         }
-        if self.scrub.due.is_some() || !self.scrub.is_active {
+        if self.due.is_some() || !self.is_active {
             return;
         }
-        let interval = self.in_force(None).time(Config::RetentionCheckIntervalMs);
-        let (total, scrub) = (self.total_bytes(), &mut self.scrub);
-        let elapsed_ms = (scrub.state.share_ms).map_or(CYCLE_MS, |time| now.wall_ms.abs_diff(time));
+        let interval = logs.in_force(None).time(Config::RetentionCheckIntervalMs);
+        let total = logs.log_bytes();
+        let elapsed_ms = (self.state.share_ms).map_or(CYCLE_MS, |time| now.wall_ms.abs_diff(time));
         let due_bytes = scaled(total, elapsed_ms, CYCLE_MS);
         if total == 0 || due_bytes < total.min(SHARE_BYTES_MIN) {
             return;
@@ -114,62 +94,60 @@ impl<F: Fs> Store<F> {
         // The check does not catch up after downtime or sleep.
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
         let bytes_max = scaled(total, interval_ms, CYCLE_MS).saturating_add(SHARE_BYTES_MIN);
-        scrub.bytes_left = Some(due_bytes.min(bytes_max)).filter(|bytes| *bytes < total);
-        scrub.due = Some(now.mono);
-        scrub.state.share_ms = Some(now.wall_ms);
-        scrub.state.pass.get_or_insert_with(|| Pass {
+        self.bytes_left = Some(due_bytes.min(bytes_max)).filter(|bytes| *bytes < total);
+        self.due = Some(now.mono);
+        self.state.share_ms = Some(now.wall_ms);
+        self.state.pass.get_or_insert_with(|| Pass {
             began_ms: Some(now.wall_ms),
             ..Pass::default()
         });
     }
 
     /// Starts or collects one piece, and stores new findings, whoever made them.
-    pub(super) fn scrub_slice(&mut self, now: Now) {
-        if self.scrub.due.is_some_and(|due| due <= now.mono) {
-            self.scrub.due = Some(now.mono + POLL);
-            if !self.scrub.is_active {
-                (self.scrub.is_active, self.scrub.due) = (true, None);
-                self.plan_scrub(now);
-            } else if self.scrub.task.is_none() {
-                self.begin_piece(now);
-            } else if let Some((task, began)) = self.scrub.task.take_if(|(task, _)| task.is_over())
-            {
+    pub(super) fn slice<F: Fs>(&mut self, logs: &mut Logs<F>, now: Now) {
+        if self.due.is_some_and(|due| due <= now.mono) {
+            self.due = Some(now.mono + POLL);
+            if !self.is_active {
+                (self.is_active, self.due) = (true, None);
+                self.plan(logs, now);
+            } else if self.task.is_none() {
+                self.begin_piece(logs, now);
+            } else if let Some((task, began)) = self.task.take_if(|(task, _)| task.is_over()) {
                 let (check, bytes) = task.wait();
-                self.end_piece(check);
-                self.scrub.bytes_left = self
-                    .scrub
+                self.end_piece(logs, check);
+                self.bytes_left = self
                     .bytes_left
                     .map(|left| left.saturating_sub(bytes.max(1)));
-                self.scrub.due = Some(began + Duration::from_millis(bytes / BYTES_PER_MS));
+                self.due = Some(began + Duration::from_millis(bytes / BYTES_PER_MS));
             }
         }
-        if self.context.has_new_damage.get() {
-            self.store_findings();
+        if logs.context.has_new_damage.get() {
+            self.store_findings(logs);
         }
     }
 
-    fn begin_piece(&mut self, now: Now) {
-        match self.scrub.resting.take().or_else(|| self.next_check()) {
-            None => self.end_scrub_pass(now),
-            Some(check) if self.scrub.bytes_left == Some(0) => self.scrub.resting = Some(check),
+    fn begin_piece<F: Fs>(&mut self, logs: &Logs<F>, now: Now) {
+        match self.resting.take().or_else(|| self.next_check(logs)) {
+            None => self.end_pass(logs, now),
+            Some(check) if self.bytes_left == Some(0) => self.resting = Some(check),
             Some(mut check) => {
-                let task = self.fs.spawn(move |fs| {
+                let task = logs.fs.spawn(move |fs| {
                     let bytes = check.run(fs, PIECE_BYTES);
                     (check, bytes)
                 });
-                self.scrub.task = Some((task, now.mono));
+                self.task = Some((task, now.mono));
                 return;
             }
         }
-        (self.scrub.due, self.scrub.is_unsaved) = (None, true);
-        self.store_findings();
+        (self.due, self.is_unsaved) = (None, true);
+        self.store_findings(logs);
     }
 
     /// Moves the pass to the next segment with unchecked records.
-    fn next_check(&mut self) -> Option<SegmentCheck> {
-        let pass = self.scrub.state.pass.as_mut()?;
+    fn next_check<F: Fs>(&mut self, logs: &Logs<F>) -> Option<SegmentCheck> {
+        let pass = self.state.pass.as_mut()?;
         let from = pass.next.topic.clone();
-        for topic in self.topics.from(from.as_bytes()) {
+        for topic in logs.topics.from(from.as_bytes()) {
             if *topic.name != *from {
                 pass.next = Place {
                     topic: String::from(&*topic.name),
@@ -178,7 +156,7 @@ impl<F: Fs> Store<F> {
                 pass.end_offset = None;
             }
             while let Some(&key) = topic.partitions.get(pass.next.partition as usize) {
-                if let Some(log) = self.partitions.get(key).map(|partition| &partition.log)
+                if let Some(log) = logs.partitions.get(key).map(|partition| &partition.log)
                     && pass.next.offset < *pass.end_offset.get_or_insert(log.high_watermark())
                     && let Some(check) = SegmentCheck::begin(log, pass.next.offset)
                 {
@@ -192,29 +170,25 @@ impl<F: Fs> Store<F> {
     }
 
     /// If the segment has changed, the next piece starts again at the same offset.
-    fn end_piece(&mut self, mut check: SegmentCheck) {
-        let key = (self.scrub.state.pass.as_ref()).and_then(|pass| self.key_at(&pass.next));
-        if let Some(partition) = key.and_then(|key| self.partitions.get_mut(key))
+    fn end_piece<F: Fs>(&mut self, logs: &mut Logs<F>, mut check: SegmentCheck) {
+        let key = (self.state.pass.as_ref()).and_then(|pass| key_at(logs, &pass.next));
+        if let Some(partition) = key.and_then(|key| logs.partitions.get_mut(key))
             && check.report_to(&mut partition.log)
-            && let Some(pass) = &mut self.scrub.state.pass
+            && let Some(pass) = &mut self.state.pass
         {
             pass.next.offset = check.next_offset();
-            self.scrub.resting = (!check.is_done()).then_some(check);
+            self.resting = (!check.is_done()).then_some(check);
         }
     }
 
-    fn end_scrub_pass(&mut self, now: Now) {
-        let damaged = self
+    fn end_pass<F: Fs>(&mut self, logs: &Logs<F>, now: Now) {
+        let damaged = logs
             .partitions
             .iter()
             .filter(|it| it.log.is_damaged())
             .count();
-        let unused_ms = scaled(
-            CYCLE_MS,
-            self.scrub.bytes_left.unwrap_or(0),
-            self.total_bytes(),
-        );
-        let state = &mut self.scrub.state;
+        let unused_ms = scaled(CYCLE_MS, self.bytes_left.unwrap_or(0), logs.log_bytes());
+        let state = &mut self.state;
         // The next pass gets the rest of this share.
         state.share_ms = state
             .share_ms
@@ -226,37 +200,47 @@ impl<F: Fs> Store<F> {
 
     /// Writes the file if the findings or the progress have changed. After a failure, the next
     /// retention pass tries again.
-    pub(in crate::broker) fn store_findings(&mut self) {
-        self.context.has_new_damage.set(false);
-        let mut findings = self.scrub.state.findings.clone();
+    pub(in crate::broker) fn store_findings<F: Fs>(&mut self, logs: &Logs<F>) {
+        logs.context.has_new_damage.set(false);
+        let mut findings = self.state.findings.clone();
         // Startup could not check these again.
         findings.retain(|place| {
-            let log = self.key_at(place).and_then(|key| self.log(key));
-            log.is_some_and(Log::is_offline) || self.unserved.contains_key(&place.topic)
+            let log = key_at(logs, place).and_then(|key| logs.log(key));
+            log.is_some_and(Log::is_offline) || logs.unserved.contains_key(&place.topic)
         });
-        for key in self
+        for key in logs
             .partitions
             .keys_of(|partition| partition.log.is_damaged())
         {
-            let (topic, partition) = self.place(key);
-            let offsets = self.log(key).into_iter().flat_map(Log::damaged_offsets);
+            let (topic, partition) = logs.place(key);
+            let offsets = logs.log(key).into_iter().flat_map(Log::damaged_offsets);
             findings.extend(offsets.take(STORED_FINDINGS_MAX).map(|offset| Place {
                 topic: topic.to_owned(),
                 partition,
                 offset,
             }));
         }
-        let Scrub {
+        let Self {
             state, is_unsaved, ..
-        } = &mut self.scrub;
+        } = self;
         if findings != state.findings {
             (state.findings, *is_unsaved) = (findings, true);
         }
         if *is_unsaved {
-            match state.write(&self.data_dir) {
+            match state.write(&logs.data_dir) {
                 Ok(()) => *is_unsaved = false,
                 Err(error) => log::warn!("{error}; a restart would forget the latest checks"),
             }
         }
     }
+}
+
+fn key_at<F: Fs>(logs: &Logs<F>, place: &Place) -> Option<PartitionKey> {
+    logs.partition_key(&place.topic, place.partition)
+}
+
+/// `value * numerator / denominator`, without overflow.
+fn scaled(value: u64, numerator: u64, denominator: u64) -> u64 {
+    let product = u128::from(value) * u128::from(numerator);
+    u64::try_from(product / u128::from(denominator.max(1))).unwrap_or(u64::MAX)
 }

@@ -1,15 +1,13 @@
 //! Appends: a record goes into its partition's write buffer. The flush of the turn stores it, and decides the answer.
 
-use crate::api::{ApiError, Batch, Now, PartitionKey, Payload, RequestError, Run};
+use super::route::{Route, RunKeys};
+use crate::api::{Batch, Now, PartitionKey, Payload, RequestError, Run};
+use crate::broker::errors;
+use crate::broker::logs::partitioner::count_following;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{PlainRecord, Record};
 use crate::storage::Error;
-use crate::storage::data_dir::DataDir;
-
-use super::route::{Route, RunKeys};
-use crate::broker::errors;
-use crate::broker::partitioner::count_following;
 
 impl<F: Fs> Store<F> {
     /// Appends to the partition of an internal topic. `--min-free-bytes` and the spare file do not apply: consumers must be able to
@@ -20,10 +18,10 @@ impl<F: Fs> Store<F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, RequestError> {
-        if self.durability.dirty.is_empty() {
-            self.last_heard = now.mono;
+        if self.logs.durability.dirty.is_empty() {
+            self.logs.last_heard = now.mono;
         }
-        self.check_owner(now)?;
+        self.logs.check_owner(now)?;
         self.add_to_flush(key)?;
         let (run, error) = self.append_run(
             Route::fixed(key, 0),
@@ -45,7 +43,7 @@ impl<F: Fs> Store<F> {
         keys: RunKeys,
         now: Now,
     ) -> (Option<Run>, Option<RequestError>) {
-        let Some(partition) = self.partitions.get_mut(route.key) else {
+        let Some(partition) = self.logs.partitions.get_mut(route.key) else {
             return (None, None);
         };
         let run = |first_offset, count, is_batch| Run {
@@ -80,7 +78,7 @@ impl<F: Fs> Store<F> {
         };
         let first_offset = partition.log.log_end_offset();
         let (count, refused) = if route.is_fixed || keys == RunKeys::Absent {
-            let topic = (!route.is_fixed).then(|| self.topics.get_mut(partition.topic));
+            let topic = (!route.is_fixed).then(|| self.logs.topics.get_mut(partition.topic));
             let more = count_following(more, topic.flatten().map(|topic| &mut topic.sticky));
             let more = more.map(|PlainRecord { key, value }| Record {
                 timestamp: now.wall_ms,
@@ -111,11 +109,11 @@ impl<F: Fs> Store<F> {
         batch: &Batch<'_>,
         now: Now,
     ) -> Result<i64, RequestError> {
-        let max = self.settings.max_batch_bytes;
+        let max = self.logs.settings.max_batch_bytes;
         if u64::try_from(batch.bytes.len()).is_ok_and(|bytes| bytes > max) {
             return Err(errors::batch_too_large(batch.bytes.len(), max));
         }
-        let Some(partition) = self.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.get_mut(key) else {
             return Err(errors::topic_is_gone());
         };
         match partition.log.append_packed(batch, now.wall_ms) {
@@ -135,40 +133,8 @@ impl<F: Fs> Store<F> {
         error: &Error,
     ) -> RequestError {
         match error {
-            Error::Io { .. } => self.fail_turn(key, error),
-            _ => self.explain_error(key, error),
+            Error::Io { .. } => self.logs.fail_turn(key, error),
+            _ => self.logs.explain_error(key, error),
         }
     }
-
-    /// Why offsets, queues and transactions cannot change now.
-    pub(in crate::broker) fn state_error(&self) -> Option<&ApiError> {
-        Some(&self.durability.state_failure.as_ref()?.error)
-    }
-
-    /// Fails with [`Self::state_error`].
-    pub(in crate::broker) fn check_state_logs(&self) -> Result<(), RequestError> {
-        self.state_error()
-            .map_or(Ok(()), |error| Err(error.clone().into()))
-    }
-
-    /// Whether appends are taken. A single partition may still refuse them.
-    ///
-    /// # Errors
-    /// Why no append is taken.
-    pub(in crate::broker) fn check_appends(&mut self, now: Now) -> Result<(), RequestError> {
-        self.check_owner(now)?;
-        if self.durability.has_unstored_rewinds {
-            self.check_state_logs()?;
-        }
-        if self.settings.min_free_bytes > 0 {
-            self.check_space(now)?;
-        }
-        ensure_spare(&self.data_dir).inspect_err(|_| self.removals.files.end_delays())
-    }
-}
-
-/// Text files must be writable when the disk is full: without room for them nothing is taken.
-pub(in crate::broker) fn ensure_spare<F: Fs>(data_dir: &DataDir<F>) -> Result<(), RequestError> {
-    let spare = data_dir.ensure_spare();
-    spare.map_err(|error| errors::of_append(&error))
 }

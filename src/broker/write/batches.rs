@@ -28,7 +28,7 @@ impl<F: Fs> Store<F> {
             let words = "only the broker writes to internal topics";
             return Err(RequestError::new(ErrorCode::InvalidTopic, words).into());
         }
-        let (key, number) = self.find_partition(target)?;
+        let (key, number) = self.logs.find_partition(target)?;
         let head = admit_with(batch, knows_zstd, has_transactional_id).map_err(refused)?;
         Ok(((key, number), head))
     }
@@ -44,7 +44,7 @@ impl<F: Fs> Store<F> {
         let stored = self.store_encoded(target, (key, number), batch, head, now);
         if let Err(refusal) = &stored
             && matches!(refusal.fault, BatchFault::Other(_) | BatchFault::Layout)
-            && let Some(partition) = self.partitions.get_mut(key)
+            && let Some(partition) = self.logs.partitions.get_mut(key)
         {
             partition.log.await_batch(head, now.wall_ms);
         }
@@ -64,23 +64,33 @@ impl<F: Fs> Store<F> {
             count: head.count.cast_unsigned(),
             bytes: batch,
         };
-        self.check_age(key, &payload, now)
+        self.logs
+            .check_age(key, &payload, now)
             .map_err(|error| BatchRefusal {
                 fault: BatchFault::Timestamp,
                 ..error.into()
             })?;
         let must_upgrade = self.must_upgrade(target, key, batch, now)?;
         self.begin_append(now)?;
-        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let partition = self
+            .logs
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?;
         let id = partition.topic;
         if must_upgrade {
             self.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)
-                .inspect_err(|error| self.note_refusal(None, error))?;
-        } else if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
+                .inspect_err(|error| self.logs.note_refusal(None, error))?;
+        } else if self
+            .logs
+            .topics
+            .get(id)
+            .is_some_and(|topic| topic.is_doubtful)
+        {
             self.restore_topic(id)?;
         }
         self.add_append(key, now)?;
-        let Some(partition) = self.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.get_mut(key) else {
             return Err(errors::topic_is_gone().into());
         };
         let is_stamped = partition.log.config().timestamp_type == TimestampType::LogAppendTime;
@@ -115,6 +125,7 @@ impl<F: Fs> Store<F> {
         refusal.fault = fault_of(error).unwrap_or(refusal.fault);
         if matches!(error, Error::NoKey) {
             let places = self
+                .logs
                 .context
                 .look_into(batch, usize::MAX, |all| keyless(batch, all));
             refusal.records = places.unwrap_or_default();
@@ -130,11 +141,15 @@ impl<F: Fs> Store<F> {
         batch: &[u8],
         now: Now,
     ) -> Result<bool, BatchRefusal> {
-        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let partition = self
+            .logs
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?;
         if partition.log.config().record_version == Layout::V3 || partition.log.is_read_only() {
             return Ok(false);
         }
-        let overrides = self.topic_of(key).map(|topic| &topic.overrides);
+        let overrides = self.logs.topic_of(key).map(|topic| &topic.overrides);
         if overrides.is_some_and(|own| own.iter().any(|(name, _)| name == RECORD_VERSION)) {
             let name = quoted(target.topic);
             return Err(BatchRefusal {
@@ -150,7 +165,7 @@ impl<F: Fs> Store<F> {
             record_version: Layout::V3,
             ..*partition.log.config()
         };
-        let checked = self.context.check_batch(&upgraded, batch, now.wall_ms);
+        let checked = self.logs.context.check_batch(&upgraded, batch, now.wall_ms);
         checked.map_err(|error| self.refuse_batch(key, batch, &error))?;
         Ok(true)
     }
@@ -166,12 +181,16 @@ impl<F: Fs> Store<F> {
         batch: &[u8],
         now: Now,
     ) -> Result<i64, RequestError> {
-        let (topic, _) = self.place(key);
-        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let (topic, _) = self.logs.place(key);
+        let partition = self
+            .logs
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?;
         let layout = partition.log.config().record_version;
         let head = announced(topic, layout, count, batch)?;
         let bytes_max = self.unpacked_bytes_max();
-        let Some(partition) = self.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.get_mut(key) else {
             return Err(errors::topic_is_gone());
         };
         let log = &mut partition.log;
@@ -179,7 +198,7 @@ impl<F: Fs> Store<F> {
             log.append_encoded(batch, &head, now.wall_ms)
                 .map(|placed| (placed.first_offset, placed.last_offset))
         } else {
-            let unpacked = self.context.look_into(batch, bytes_max, |records| {
+            let unpacked = self.logs.context.look_into(batch, bytes_max, |records| {
                 log.append_batch(each(records)?, now.wall_ms)
             });
             unpacked.and_then(|appended| appended)
@@ -202,7 +221,7 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         announced(topic, config.record_version, count, batch)?;
-        let context = &self.context;
+        let context = &self.logs.context;
         let checked = if config.record_version == Layout::V3 {
             context.check_batch(config, batch, now.wall_ms).map(drop)
         } else {
@@ -218,7 +237,7 @@ impl<F: Fs> Store<F> {
 
     /// What a batch may unpack to where its records are stored one by one: as much as a BATCH of them has.
     fn unpacked_bytes_max(&self) -> usize {
-        usize::try_from(self.settings.max_batch_bytes).unwrap_or(usize::MAX)
+        usize::try_from(self.logs.settings.max_batch_bytes).unwrap_or(usize::MAX)
     }
 }
 

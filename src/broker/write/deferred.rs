@@ -79,7 +79,7 @@ impl Deferred {
 impl<F: Fs> Store<F> {
     /// Takes the deferred partitions a step further, or adds them to the flush that follows.
     pub(in crate::broker) fn advance_deferred(&mut self, deferral: Deferral, clock: &dyn Clock) {
-        let mut deferred = std::mem::take(&mut self.durability.deferred);
+        let mut deferred = std::mem::take(&mut self.logs.durability.deferred);
         let small = if deferred.takes_small {
             0
         } else {
@@ -88,8 +88,8 @@ impl<F: Fs> Store<F> {
         let now = clock.mono();
         let may_wait = deferral != Deferral::FlushAll
             && !deferred.is_shared
-            && !self.durability.rounds.is_wanted()
-            && self.state_error().is_none()
+            && !self.logs.durability.rounds.is_wanted()
+            && self.logs.state_error().is_none()
             && deferred
                 .keys
                 .iter()
@@ -103,7 +103,7 @@ impl<F: Fs> Store<F> {
                 .sum();
             let has_room = bytes < GATHER_BYTES_MAX && deferred.turns < GATHER_TURNS_MAX;
             if deferral == Deferral::Gather && has_room {
-                self.durability.deferred = deferred;
+                self.logs.durability.deferred = deferred;
                 return;
             }
             deferred.syncs = self.start_syncs(&deferred.keys, small, now);
@@ -114,23 +114,23 @@ impl<F: Fs> Store<F> {
             for syncs in deferred.syncs.drain(..) {
                 self.finish_syncs(syncs, clock);
             }
-            self.durability.dirty.keys.append(&mut deferred.keys);
+            self.logs.durability.dirty.keys.append(&mut deferred.keys);
             (deferred.turns, deferred.is_shared) = (0, false);
         }
-        self.durability.deferred = deferred;
+        self.logs.durability.deferred = deferred;
     }
 
     fn unsynced_bytes(&self, key: PartitionKey) -> u64 {
-        self.log(key).map_or(0, Log::unsynced_bytes)
+        self.logs.log(key).map_or(0, Log::unsynced_bytes)
     }
 
     /// Writes the partition's buffer, and has the disk start on more than `small` bytes. Returns whether its flush can wait.
     fn write_deferred(&mut self, key: PartitionKey, small: u64) -> bool {
-        let topic = self.topic_of(key);
+        let topic = self.logs.topic_of(key);
         if topic.is_none_or(|topic| is_internal(&topic.name) || &*topic.name == SCHEMAS_TOPIC) {
             return false;
         }
-        let Ok(partition) = self.written(key) else {
+        let Ok(partition) = self.logs.written(key) else {
             return false;
         };
         if partition.log.unsynced_bytes() > small {

@@ -5,7 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use crate::api::{PartitionKey, SmallList};
-use crate::broker::partition::Partition;
+use crate::broker::logs::partition::Partition;
+use crate::broker::logs::reactions::RETRY;
 use crate::broker::store::Store;
 use crate::clock::{Clock, stopwatch};
 use crate::fs::Fs;
@@ -93,13 +94,13 @@ impl<F: Fs> Store<F> {
 
     /// Makes the small appends of a turn durable with one sync.
     pub(in crate::broker) fn journal_appends(&mut self, dirty: &[PartitionKey], clock: &dyn Clock) {
-        if self.settings.fsync != FsyncPolicy::Always {
+        if self.logs.settings.fsync != FsyncPolicy::Always {
             return;
         }
         if let State::Absent(syncs) = &mut self.journal.state {
             *syncs = syncs.saturating_add(dirty.len());
             if *syncs >= self.journal.syncs_before {
-                self.durability.journal_due = Some(self.journal.not_before);
+                self.logs.durability.journal_due = Some(self.journal.not_before);
             }
             return;
         }
@@ -120,8 +121,9 @@ impl<F: Fs> Store<F> {
         }
         let took = stopwatch(clock).saturating_sub(started + paused);
         self.stats.note_sync(took);
-        self.durability.sync_times.note(took);
+        self.logs.durability.sync_times.note(took);
         let due = self
+            .logs
             .durability
             .journal_due
             .get_or_insert(started + CHECKPOINT_INTERVAL);
@@ -129,7 +131,7 @@ impl<F: Fs> Store<F> {
             *due = Duration::ZERO;
         }
         for &key in &written {
-            if let Some(partition) = self.partitions.get_mut(key) {
+            if let Some(partition) = self.logs.partitions.get_mut(key) {
                 partition.log.note_journaled();
             }
         }
@@ -138,7 +140,7 @@ impl<F: Fs> Store<F> {
     /// Journals the turn's appends ahead of the flush, for a state log that must be durable now. The others share that sync.
     pub(in crate::broker) fn journal_unflushed(&mut self, clock: &dyn Clock) {
         if matches!(self.journal.state, State::Open(_)) {
-            let dirty: SmallList<_> = self.durability.dirty.keys.iter().copied().collect();
+            let dirty: SmallList<_> = self.logs.durability.dirty.keys.iter().copied().collect();
             self.journal_appends(&dirty, clock);
         }
     }
@@ -147,24 +149,26 @@ impl<F: Fs> Store<F> {
         let State::Open(journal) = &mut self.journal.state else {
             return None;
         };
-        let partition = self.partitions.get_mut(key)?;
-        let topic = self.topics.get(partition.topic)?;
+        let partition = self.logs.partitions.get_mut(key)?;
+        let topic = self.logs.topics.get(partition.topic)?;
         // A partition on another disk must stay complete without this one.
         if topic.has_duplicate_id
-            || !partition.is_synced_with_all(&self.fs, &self.settings.data_dir)
+            || !partition.is_synced_with_all(&self.logs.fs, &self.logs.settings.data_dir)
         {
             return None;
         }
         let written = partition.log.write_journaled(journal, topic.uuid);
-        written.map_err(|error| self.fail_turn(key, &error)).ok()
+        written
+            .map_err(|error| self.logs.fail_turn(key, &error))
+            .ok()
     }
 
     /// Starts or finishes the journal's background work, if it is due.
     pub(in crate::broker) fn journal_slice(&mut self, now: Duration) {
-        if self.durability.journal_due.is_none_or(|due| due > now) {
+        if self.logs.durability.journal_due.is_none_or(|due| due > now) {
             return;
         }
-        self.durability.journal_due = Some(now + POLL_INTERVAL);
+        self.logs.durability.journal_due = Some(now + POLL_INTERVAL);
         let result = match self.journal.state {
             State::Open(_) => self.advance_checkpoint(now).map_err(io::Error::other),
             State::Kept => return self.retry_replay(now),
@@ -177,44 +181,47 @@ impl<F: Fs> Store<F> {
 
     /// Completes the replay of startup once the disk has room. The offline logs that wait for it then reopen by themselves.
     fn retry_replay(&mut self, now: Duration) {
-        if self.backup.paused_until().is_none() {
-            let replayed = self.context.retry_replay(&self.settings.data_dir);
+        if self.upkeep.backup.paused_until().is_none() {
+            let replayed = self.logs.context.retry_replay(&self.logs.settings.data_dir);
             if replayed.kept.is_none() {
                 self.journal.state = State::Absent(0);
             }
             if !replayed.needs_space {
-                self.durability.journal_due = None;
+                self.logs.durability.journal_due = None;
                 return;
             }
         }
-        self.durability.journal_due = Some(now + super::reactions::RETRY);
+        self.logs.durability.journal_due = Some(now + RETRY);
     }
 
     fn advance_creation(&mut self) -> io::Result<()> {
-        let (root, file_bytes) = (self.settings.data_dir.clone(), self.journal.file_bytes);
+        let (root, file_bytes) = (self.logs.settings.data_dir.clone(), self.journal.file_bytes);
         if let State::Creating(task) = &mut self.journal.state {
             if task.is_over() {
                 std::mem::replace(task, Task::over(Ok(()))).wait()?;
-                self.journal.state = State::Open(Journal::open(&self.fs, &root, file_bytes)?);
-                self.durability.journal_due = None;
+                self.journal.state = State::Open(Journal::open(&self.logs.fs, &root, file_bytes)?);
+                self.logs.durability.journal_due = None;
             }
             return Ok(());
         }
         // It must not take the space that records need.
         let needed = self
+            .logs
             .settings
             .min_free_bytes
             .saturating_add(8 * file_bytes as u64);
-        if self.fs.free_bytes(&root)? < needed || !self.fs.is_synced_with(&root, &root)? {
-            (self.journal.state, self.durability.journal_due) = (State::Absent(0), None);
+        if self.logs.fs.free_bytes(&root)? < needed || !self.logs.fs.is_synced_with(&root, &root)? {
+            (self.journal.state, self.logs.durability.journal_due) = (State::Absent(0), None);
             return Ok(());
         }
-        self.context
+        self.logs
+            .context
             .checkpoints
             .raise_format(FORMAT_3, "the journal")
             .map_err(io::Error::other)?;
         self.journal.state = State::Creating(
-            self.fs
+            self.logs
+                .fs
                 .spawn(move |fs| journal::create(fs, &root, file_bytes)),
         );
         Ok(())
@@ -227,20 +234,20 @@ impl<F: Fs> Store<F> {
         let piece = self.journal.file_bytes / CHECKPOINT_PIECES;
         let checkpoint = self.journal.checkpoint.get_or_insert_with(|| {
             journal.switch();
-            let keys = self.partitions.keys_of(needs_journal);
+            let keys = self.logs.partitions.keys_of(needs_journal);
             let targets = keys.into_iter().filter_map(|key| {
-                let (sync, target) = self.partitions.get(key)?.log.sync_target(piece);
+                let (sync, target) = self.logs.partitions.get(key)?.log.sync_target(piece);
                 Some((sync, (key, target)))
             });
             let (syncs, targets) = targets.unzip();
-            let task = self.fs.spawn_syncs(syncs);
+            let task = self.logs.fs.spawn_syncs(syncs);
             Checkpoint { targets, task }
         });
         if !checkpoint.task.is_over() {
             return Ok(());
         }
         if !journal.is_nearly_full() {
-            self.durability.journal_due =
+            self.logs.durability.journal_due =
                 (!journal.is_empty()).then_some(now + CHECKPOINT_INTERVAL);
         }
         self.finish_checkpoint(now)
@@ -251,9 +258,13 @@ impl<F: Fs> Store<F> {
         let mut outcome = Ok(());
         if let Some(Checkpoint { targets, task }) = self.journal.checkpoint.take() {
             for ((key, target), result) in targets.into_iter().zip(task.wait()) {
-                match self.sync_log(key, now, |log| log.finish_background_sync(target, result)) {
+                match self
+                    .logs
+                    .sync_log(&mut self.readers.waiters, key, now, |log| {
+                        log.finish_background_sync(target, result)
+                    }) {
                     // The recovery point has moved, although the durable end has not.
-                    Ok(()) => self.note_moved(key, now),
+                    Ok(()) => self.logs.note_moved(key, now),
                     Err(error) => outcome = Err(error),
                 }
             }
@@ -271,8 +282,13 @@ impl<F: Fs> Store<F> {
 
     /// A failed `syncfs` does not say which file lost writes.
     pub(in crate::broker) fn fail_journaled_logs(&mut self, error: &io::Error) {
-        for key in self.partitions.keys_of(needs_journal) {
-            drop(self.sync_log(key, self.last_heard, |log| Err(log.sync_failed(error))));
+        for key in self.logs.partitions.keys_of(needs_journal) {
+            drop(self.logs.sync_log(
+                &mut self.readers.waiters,
+                key,
+                self.logs.last_heard,
+                |log| Err(log.sync_failed(error)),
+            ));
         }
     }
 
@@ -287,7 +303,7 @@ impl<F: Fs> Store<F> {
         if self.journal.is_kept() {
             return Ok(());
         }
-        (self.durability.journal_due, self.journal.not_before) = (None, now + RETRY_INTERVAL);
+        (self.logs.durability.journal_due, self.journal.not_before) = (None, now + RETRY_INTERVAL);
         if matches!(self.journal.state, State::Absent(_)) {
             return Ok(());
         }
@@ -295,19 +311,25 @@ impl<F: Fs> Store<F> {
         // Logs that fail here still need the journal, and are replayed below.
         drop(self.finish_checkpoint(now));
         let mut failed = HashMap::new();
-        for key in self.partitions.keys_of(needs_journal) {
-            if self.sync_log(key, now, Log::sync_journaled).is_err() {
-                let (topic, number) = self.place(key);
+        for key in self.logs.partitions.keys_of(needs_journal) {
+            if self
+                .logs
+                .sync_log(&mut self.readers.waiters, key, now, Log::sync_journaled)
+                .is_err()
+            {
+                let (topic, number) = self.logs.place(key);
                 failed.insert((topic.to_owned(), number), key);
             }
-            self.note_moved(key, now);
+            self.logs.note_moved(key, now);
         }
-        let root = &self.settings.data_dir;
+        let root = &self.logs.settings.data_dir;
         if !failed.is_empty() {
-            for redo in Contents::read(&self.fs, root)?.partitions(&self.context.checkpoints) {
+            for redo in
+                Contents::read(&self.logs.fs, root)?.partitions(&self.logs.context.checkpoints)
+            {
                 let key = failed.get(&(redo.topic.to_owned(), redo.partition));
-                if let Some(partition) = key.and_then(|&key| self.partitions.get_mut(key))
-                    && let Some(topic) = self.topics.get(partition.topic)
+                if let Some(partition) = key.and_then(|&key| self.logs.partitions.get_mut(key))
+                    && let Some(topic) = self.logs.topics.get(partition.topic)
                 {
                     // The id comes from memory: after a failed deletion, the topic's file may say "deleted".
                     redo.apply(topic.uuid)?;
@@ -315,7 +337,7 @@ impl<F: Fs> Store<F> {
                 }
             }
         }
-        journal::remove(&self.fs, root)?;
+        journal::remove(&self.logs.fs, root)?;
         self.journal.state = State::Absent(0);
         Ok(())
     }

@@ -18,11 +18,11 @@ impl<F: Fs> Store<F> {
         set: &[u8],
         may_decompress: bool,
     ) -> Result<Vec<u8>, BatchRefusal> {
-        let (key, _) = self.find_partition(target)?;
+        let (key, _) = self.logs.find_partition(target)?;
         if !may_decompress && message_set::is_compressed(set) {
             return Err(self.refuse_batch(key, set, &Error::Busy));
         }
-        let log = self.log(key).ok_or_else(errors::topic_is_gone)?;
+        let log = self.logs.log(key).ok_or_else(errors::topic_is_gone)?;
         let limits = Limits {
             stored_bytes: log.config().max_message_bytes as usize,
             decompressed_bytes: UNPACKED_BYTES_MAX,

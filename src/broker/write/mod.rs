@@ -1,6 +1,5 @@
 //! From an append to its durability point.
 
-pub(super) mod admission;
 pub(super) mod append;
 pub(super) mod batches;
 pub(super) mod deferred;
@@ -9,8 +8,8 @@ mod flush;
 pub(super) mod journal;
 mod message_sets;
 mod parallel;
-mod reactions;
 pub(super) mod record_check;
+mod reopen;
 pub(super) mod route;
 pub(super) mod state_log;
 pub(super) mod sync_rounds;

@@ -29,11 +29,15 @@ impl<F: Fs> Store<F> {
         clock: &dyn Clock,
     ) -> usize {
         let logs = keys.iter().take(PARALLEL_SYNCS_MAX);
-        let logs = logs.map_while(|&key| self.log(key).filter(|log| log.needs_only_active_sync()));
+        let logs = logs.map_while(|&key| {
+            self.logs
+                .log(key)
+                .filter(|log| log.needs_only_active_sync())
+        });
         let group = keys.get(..logs.count().max(1)).unwrap_or_default();
         if group.len() > 1 {
             // With their blocks allocated first, the syncs can share one commit of the file system.
-            let logs = group.iter().filter_map(|&key| self.log(key));
+            let logs = group.iter().filter_map(|&key| self.logs.log(key));
             logs.for_each(Log::prepare_sync);
         }
         self.sync_together(group, clock);
@@ -51,7 +55,7 @@ impl<F: Fs> Store<F> {
         };
         let mut running = Vec::new();
         for &key in others {
-            self.durability.due.remove(&key);
+            self.logs.durability.due.remove(&key);
             running.push(self.spawn_syncs(&[key], clock.mono()));
         }
         self.sync(first, clock);
@@ -63,14 +67,14 @@ impl<F: Fs> Store<F> {
     /// Starts a thread that syncs the written records of these partitions.
     pub(super) fn spawn_syncs(&self, keys: &[PartitionKey], started: Duration) -> Syncs {
         let targets = keys.iter().filter_map(|&key| {
-            let (sync, target) = self.log(key)?.deferred_sync_target();
+            let (sync, target) = self.logs.log(key)?.deferred_sync_target();
             Some((sync, (key, target)))
         });
         let (syncs, targets) = targets.unzip();
         Syncs {
             started,
             targets,
-            task: self.fs.spawn_syncs(syncs),
+            task: self.logs.fs.spawn_syncs(syncs),
         }
     }
 
@@ -81,7 +85,11 @@ impl<F: Fs> Store<F> {
         let took = stopwatch(clock).saturating_sub(syncs.started + paused);
         let now = clock.mono();
         for ((key, target), result) in syncs.targets.into_iter().zip(results) {
-            let synced = self.sync_log(key, now, |log| log.finish_deferred_sync(target, result));
+            let synced = self
+                .logs
+                .sync_log(&mut self.readers.waiters, key, now, |log| {
+                    log.finish_deferred_sync(target, result)
+                });
             if synced.is_ok() {
                 self.stats.note_sync(took);
             }

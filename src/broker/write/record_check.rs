@@ -44,7 +44,7 @@ impl<F: Fs> Store<F> {
             Payload::Batch(batch) => check_all(&mut batch.records(0), check, 0),
             Payload::Encoded { bytes, .. } => {
                 let listed_max = bytes.len() / BYTES_PER_LISTED_RECORD;
-                let checked = self.context.look_into(bytes, usize::MAX, |all| {
+                let checked = self.logs.context.look_into(bytes, usize::MAX, |all| {
                     check_all(&mut all.map(|stored| stored.record), check, listed_max)
                 });
                 // The append refuses a batch that cannot be decoded.

@@ -6,9 +6,9 @@ use crate::fs::Fs;
 use crate::murmur2;
 
 use crate::broker::errors;
-use crate::broker::partition::Partition;
-use crate::broker::partitioner::partition_of_all;
-use crate::broker::registry::TopicId;
+use crate::broker::logs::partition::Partition;
+use crate::broker::logs::partitioner::partition_of_all;
+use crate::broker::logs::registry::TopicId;
 
 /// Where the append before went: a producer mostly stays with one target, which then costs a comparison of the name.
 #[derive(Debug, Default)]
@@ -63,17 +63,22 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         payload: &Payload<'_>,
     ) -> Result<Route, RequestError> {
-        if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
+        if self
+            .logs
+            .topics
+            .get(id)
+            .is_some_and(|topic| topic.is_doubtful)
+        {
             self.restore_topic(id)?;
         }
         let unknown = || errors::unknown_topic(target.topic);
-        let topic = self.topics.get(id).ok_or_else(unknown)?;
+        let topic = self.logs.topics.get(id).ok_or_else(unknown)?;
         let number = match (target.partition, topic.partitions.as_slice()) {
             (Some(number), _) => number,
             (None, &[_]) => 0,
             (None, _) => self.choose_partition(id, payload)?,
         };
-        let topic = self.topics.get(id).ok_or_else(unknown)?;
+        let topic = self.logs.topics.get(id).ok_or_else(unknown)?;
         let Some(&key) = topic.partitions.get(number as usize) else {
             let count = topic.partition_count();
             return Err(errors::unknown_partition(&topic.name, number, count));
@@ -98,7 +103,7 @@ impl<F: Fs> Store<F> {
         id: TopicId,
         payload: &Payload<'_>,
     ) -> Result<u32, RequestError> {
-        let Some(topic) = self.topics.get_mut(id) else {
+        let Some(topic) = self.logs.topics.get_mut(id) else {
             return Ok(0);
         };
         let count = topic.partition_count();
@@ -119,7 +124,7 @@ impl<F: Fs> Store<F> {
             Payload::Batch(batch) => (u64::from(batch.count), batch.bytes.len()),
             Payload::Encoded { .. } => return Err(errors::no_partition(&topic.name)),
         };
-        let (keys, partitions) = (&topic.partitions, &self.partitions);
+        let (keys, partitions) = (&topic.partitions, &self.logs.partitions);
         let is_open = |number: u32| {
             let key = keys.get(number as usize);
             let partition = key.and_then(|&key| partitions.get(key));

@@ -1,6 +1,6 @@
 //! Durable coordinator state: text records in a compacted internal topic, where the last value of a key counts.
 //!
-//! A coordinator appends with [`Store::append_state`] before the flush of a turn. Its records are stored unless [`Store::state_error`]
+//! A coordinator appends with [`Store::append_state`] before the flush of a turn. Its records are stored unless `Logs::state_error`
 //! reports a failure after the flush. It never undoes or retries a change: `suspension` is the only way out of a failure.
 
 use crate::api::{Now, PartitionKey, Payload, RequestError};
@@ -47,7 +47,7 @@ impl<F: Fs> Store<F> {
         headers: &[u8],
         now: Now,
     ) -> Result<i64, RequestError> {
-        self.check_state_logs()?;
+        self.logs.check_state_logs()?;
         let payload = Payload::Record {
             timestamp: None,
             key: Some(key),
@@ -57,7 +57,7 @@ impl<F: Fs> Store<F> {
         self.ensure_state_partition(log, now)
             .and_then(|to| self.append_internal(to, &payload, now))
             .map(|run| run.first_offset + 1)
-            .map_err(|error| self.durability.fail_state(log.topic, error))
+            .map_err(|error| self.logs.durability.fail_state(log.topic, error))
     }
 
     fn ensure_state_partition(
@@ -80,10 +80,10 @@ impl<F: Fs> Store<F> {
         end_offset: i64,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.check_state_logs()?;
+        self.logs.check_state_logs()?;
         self.state_partition(log)
             .map_or(Ok(()), |key| self.sync_partition(key, end_offset, now))
-            .map_err(|error| self.durability.fail_state(log.topic, error))
+            .map_err(|error| self.logs.durability.fail_state(log.topic, error))
     }
 
     /// The same for any partition.
@@ -93,7 +93,7 @@ impl<F: Fs> Store<F> {
         end_offset: i64,
         now: Now,
     ) -> Result<(), RequestError> {
-        let Some(partition) = self.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.get_mut(key) else {
             return Ok(());
         };
         let log = &mut partition.log;
@@ -101,20 +101,23 @@ impl<F: Fs> Store<F> {
             return Ok(());
         }
         if let Err(error) = log.write() {
-            return Err(self.fail_turn(key, &error));
+            return Err(self.logs.fail_turn(key, &error));
         }
-        let result = self.with_log(key, now.mono, Log::sync).unwrap_or(Ok(()));
+        let result = self
+            .logs
+            .with_log(&mut self.readers.waiters, key, now.mono, Log::sync)
+            .unwrap_or(Ok(()));
         self.stats.fsyncs += u64::from(result.is_ok());
-        result.map_err(|error| self.explain_error(key, &error))
+        result.map_err(|error| self.logs.explain_error(key, &error))
     }
 
     /// The partition that takes the log's appends, if the topic exists.
     pub(in crate::broker) fn state_partition(&self, log: StateLog) -> Option<PartitionKey> {
-        self.partition_key(log.topic, 0)
+        self.logs.partition_key(log.topic, 0)
     }
 
     pub(in crate::broker) fn state_log(&self, log: StateLog) -> Option<&Log<F>> {
-        self.log(self.state_partition(log)?)
+        self.logs.log(self.state_partition(log)?)
     }
 
     /// The offset that the next record will get.
@@ -124,7 +127,7 @@ impl<F: Fs> Store<F> {
 
     /// Fails with `STORAGE` if startup could not open or replay the log.
     pub(in crate::broker) fn check_state(&self, log: StateLog) -> Result<(), RequestError> {
-        self.check_served(log.topic.as_bytes())?;
+        self.logs.check_served(log.topic.as_bytes())?;
         let online = self.state_log(log).map_or(Ok(()), Log::check_online);
         online.map_err(|error| errors::of_system(&error))
     }
@@ -136,10 +139,10 @@ impl<F: Fs> Store<F> {
         log: StateLog,
         mut apply: impl FnMut(&Self, &StoredRecord<'_>),
     ) -> Result<Option<i64>, Error> {
-        let keys = self.partition_keys(log.topic).to_vec();
+        let keys = self.logs.partition_keys(log.topic).to_vec();
         let mut damaged_offset = None;
         for key in keys {
-            let Some(partition) = self.partitions.get(key) else {
+            let Some(partition) = self.logs.partitions.get(key) else {
                 continue;
             };
             let mut offset = partition.log.log_start_offset();
@@ -147,7 +150,7 @@ impl<F: Fs> Store<F> {
             let end = partition.log.written_offset();
             let mut records = Records::new();
             while offset < end
-                && let Some(partition) = self.partitions.get_mut(key)
+                && let Some(partition) = self.logs.partitions.get_mut(key)
             {
                 records.clear();
                 let next = match partition
@@ -162,7 +165,7 @@ impl<F: Fs> Store<F> {
                             log.contents,
                             damage.next
                         );
-                        self.stats.corrupt_records += 1;
+                        self.logs.corrupt_records += 1;
                         damaged_offset = Some(offset);
                         damage.next
                     }

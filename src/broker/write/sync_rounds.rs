@@ -51,18 +51,19 @@ impl SyncRounds {
 impl<F: Fs> Store<F> {
     /// SYNC: the connection waits for the round that begins with the next flush, or for the one behind that which is under way.
     pub(in crate::broker) fn park_sync(&mut self, connection: ConnectionId) {
-        let rounds = &mut self.durability.rounds;
+        let rounds = &mut self.logs.durability.rounds;
         let round = rounds.over + 1 + u64::from(rounds.round.is_some());
         rounds.waiters.push(connection);
         let wait = Wait::Parked(Parked::Sync { round });
-        self.waiters.park(connection, wait, None);
+        self.readers.waiters.park(connection, wait, None);
     }
 
     /// A flush's part of the round that is wanted.
     pub(in crate::broker) fn sync_slice(&mut self, clock: &dyn Clock) {
-        let rounds = &mut self.durability.rounds;
+        let rounds = &mut self.logs.durability.rounds;
         let mut round = rounds.round.take().unwrap_or_else(|| Round {
             left: self
+                .logs
                 .partitions
                 .keys_of(|p| p.log.is_dirty() || p.log.is_read_only()),
             waiters: std::mem::take(&mut rounds.waiters),
@@ -78,12 +79,12 @@ impl<F: Fs> Store<F> {
             }
         }
         if !round.left.is_empty() {
-            self.durability.rounds.round = Some(round);
+            self.logs.durability.rounds.round = Some(round);
             return;
         }
-        self.durability.rounds.over += 1;
+        self.logs.durability.rounds.over += 1;
         for connection in round.waiters {
-            self.waiters.wake_one(connection);
+            self.readers.waiters.wake_one(connection);
         }
     }
 }

@@ -39,7 +39,7 @@ impl<F: Fs> Coordinator<'_, F> {
         ack: Ack<'_>,
         mono: Duration,
     ) -> Result<Ticket, RequestError> {
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         let mut jobs = BTreeMap::new();
         for &receipt in receipts {
             let (place, partition) = self.groups.find_receipt(receipt)?;
@@ -63,7 +63,7 @@ impl<F: Fs> Coordinator<'_, F> {
         acks: &[(Range<i64>, Ack<'_>)],
         mono: Duration,
     ) -> Result<(), RequestError> {
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         let id = self.find_shared(&key.group, partition)?;
         let (config, shares) = (
             self.groups.configs.share(&key.group),

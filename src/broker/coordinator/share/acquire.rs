@@ -61,7 +61,7 @@ impl<F: Fs> Coordinator<'_, F> {
         response: &mut impl Response<F>,
         mono: Duration,
     ) -> Option<Vec<(ShareId, RequestError)>> {
-        self.store.last_heard = mono;
+        self.store.logs.last_heard = mono;
         work::charge(ids.len() * 4 * work::ITEM);
         let mut ready = ids.to_vec();
         ready.retain(|&id| self.may_deliver(id, &request.config, request.isolation));
@@ -101,7 +101,7 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let group = ids.first().map_or(0, |id| id.group);
         let (connection, keys) = (request.reader.connection, ids.iter().map(|id| id.key));
-        let waiters = &mut self.store.waiters;
+        let waiters = &mut self.store.readers.waiters;
         if !waiters.enqueue(connection, group, keys.collect(), request.deadline) {
             // Too many partitions are followed, so this connection polls.
             waiters.retry(connection, mono);
@@ -118,19 +118,25 @@ impl<F: Fs> Coordinator<'_, F> {
     fn prefetch_shared(&mut self, id: ShareId, request: &Acquisition<'_>) -> bool {
         let end = self
             .store
+            .logs
             .log(id.key)
             .map(|log| log.read_end(request.isolation));
         let candidate = end.and_then(|end| self.groups.shares.candidate(id, end, &request.config));
         let read = Prefetch::bytes(RESPONSE_BYTES_MAX);
         candidate.is_none_or(|next| {
-            self.store
-                .prefetch(request.reader, id.key, next.offsets.start, read)
+            self.store.readers.prefetch(
+                &mut self.store.logs,
+                request.reader,
+                id.key,
+                next.offsets.start,
+                read,
+            )
         })
     }
 
     fn may_deliver(&self, id: ShareId, config: &ShareConfig, isolation: Isolation) -> bool {
         let candidate = |end| self.groups.shares.candidate(id, end, config);
-        let log = self.store.log(id.key);
+        let log = self.store.logs.log(id.key);
         log.is_some_and(|log| log.is_offline() || candidate(log.read_end(isolation)).is_some())
     }
 
@@ -142,7 +148,7 @@ impl<F: Fs> Coordinator<'_, F> {
         left: &mut u64,
         budget: Budget,
     ) -> Result<(), RequestError> {
-        let log = &self.store.written(id.key)?.log;
+        let log = &self.store.logs.written(id.key)?.log;
         let (log_start, end) = (log.log_start_offset(), log.read_end(request.isolation));
         while *left > 0
             && !budget.is_spent()
@@ -175,10 +181,10 @@ impl<F: Fs> Coordinator<'_, F> {
                 Ok(_) if candidate.is_suspect => *left = 0,
                 Ok((records, _)) => *left = left.saturating_sub(records),
                 Err(Error::Corrupt(damage)) if damage.next > start => {
-                    self.store.stats.corrupt_records += 1;
+                    self.store.logs.corrupt_records += 1;
                     self.skip_lost(id, start..damage.next.min(end), "corrupt");
                 }
-                Err(error) => return Err(self.store.explain_error(id.key, &error)),
+                Err(error) => return Err(self.store.logs.explain_error(id.key, &error)),
             }
         }
         Ok(())
@@ -186,7 +192,7 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// Only the first waiter of a partition is woken. After its attempt, this wakes the next one wherever records are left.
     fn wake_successors(&mut self, connection: ConnectionId) {
-        let Some(queued) = self.store.waiters.queued(connection) else {
+        let Some(queued) = self.store.readers.waiters.queued(connection) else {
             return;
         };
         let (group, ticket, mut config) = (queued.group, queued.ticket, None);
@@ -200,14 +206,17 @@ impl<F: Fs> Coordinator<'_, F> {
             })
         });
         for id in ids.collect::<Vec<_>>() {
-            self.store.waiters.wake_queued(id.key, group, ticket + 1);
+            self.store
+                .readers
+                .waiters
+                .wake_queued(id.key, group, ticket + 1);
         }
     }
 
     /// Ends any wait of the connection, and passes its turn on if it waited in a share group.
     pub(in crate::broker) fn end_share_wait(&mut self, connection: ConnectionId) {
         self.wake_successors(connection);
-        self.store.waiters.remove(connection);
+        self.store.readers.waiters.remove(connection);
         self.groups.shares.end_take(connection);
     }
 
@@ -227,10 +236,10 @@ impl<F: Fs> Coordinator<'_, F> {
         take: &Take<'_>,
         now: Now,
     ) -> Result<Option<Jobs>, RequestError> {
-        self.store.check_any_online(take.topic)?;
+        self.store.logs.check_any_online(take.topic)?;
         let pending = Rc::new(PendingTake {
             group: take.queue.into(),
-            topic: self.store.find_topic(take.topic)?.1.name.clone(),
+            topic: self.store.logs.find_topic(take.topic)?.1.name.clone(),
             max: take.max,
             lock: take.lock,
             release_on_close: take.release_on_close,
@@ -250,7 +259,7 @@ impl<F: Fs> Coordinator<'_, F> {
         from: Option<OffsetReset>,
         now: Now,
     ) -> Result<Option<Jobs>, RequestError> {
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         let config = self.groups.configs.share(&take.group);
         let isolation = config.isolation.unwrap_or(Isolation::Committed);
         let from = from
@@ -269,7 +278,7 @@ impl<F: Fs> Coordinator<'_, F> {
             // A response above the quota would pause the connection, and with it the acknowledgements, until the locks expire.
             bytes_left: reader
                 .within_quota(RESPONSE_BYTES_MAX)
-                .min(self.store.settings.max_fetch_bytes)
+                .min(self.store.logs.settings.max_fetch_bytes)
                 .min(reader.room().unwrap_or(u64::MAX)),
             lock: Lock {
                 holder: take
@@ -295,7 +304,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .in_topic(&take.group, &take.topic)
             .values()
             .copied()
-            .filter(|id| !self.store.is_offline(id.key))
+            .filter(|id| !self.store.logs.is_offline(id.key))
             .collect();
         let Some(mut errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
             self.groups.shares.park_take(reader.connection, take);
@@ -328,7 +337,7 @@ impl<F: Fs> Coordinator<'_, F> {
             isolation,
             records: Records::new(),
         };
-        if let Some(partition) = self.store.partitions.get_mut(id.key) {
+        if let Some(partition) = self.store.logs.partitions.get_mut(id.key) {
             let read = partition.log.read_isolated(
                 isolation,
                 start,
@@ -350,7 +359,7 @@ impl<F: Fs> Coordinator<'_, F> {
         refused: &HashMap<[u8; 16], RequestError>,
         now: Now,
     ) -> Result<Option<ShareFetched>, RequestError> {
-        let waiter = self.store.waiters.get(reader.connection);
+        let waiter = self.store.readers.waiters.get(reader.connection);
         if let Some(error) = waiter.and_then(|waiter| waiter.ended.clone()) {
             return Err(error);
         }
@@ -375,11 +384,11 @@ impl<F: Fs> Coordinator<'_, F> {
                 }
             }
         }
-        let max_bytes = fetch.max_bytes.min(self.store.settings.max_fetch_bytes);
+        let limit = self.store.logs.settings.max_fetch_bytes;
         let mut response = FetchResponse {
             reader,
             partitions: BTreeMap::new(),
-            room: self.store.response_room(reader, max_bytes),
+            room: Room::new(&self.store.logs, reader, fetch.max_bytes.min(limit)),
             lock: Lock {
                 holder,
                 receipt: None,
@@ -420,9 +429,14 @@ impl<F: Fs> Coordinator<'_, F> {
             member: member.into(),
         };
         if let Ok(session) = self.groups.shares.sessions.get(&key)
-            && self.store.waiters.queued(session.connection).is_some()
+            && self
+                .store
+                .readers
+                .waiters
+                .queued(session.connection)
+                .is_some()
         {
-            self.store.waiters.end_one(
+            self.store.readers.waiters.end_one(
                 session.connection,
                 RequestError::new(ErrorCode::NotAssigned, "the member rejoined"),
             );
@@ -437,8 +451,8 @@ impl<F: Fs> Coordinator<'_, F> {
         from: (OffsetReset, Isolation),
         now: Now,
     ) -> Result<(), RequestError> {
-        self.store.check_state_logs()?;
-        match self.store.topics.find_uuid(topic_id) {
+        self.store.logs.check_state_logs()?;
+        match self.store.logs.topics.find_uuid(topic_id) {
             Some(topic) if self.groups.heartbeat.has_members(group) => {
                 self.start_sharing(group, &topic.name.clone(), from, now)
             }
@@ -494,11 +508,11 @@ impl<F: Fs> Response<F> for TakeResponse<'_> {
             }
             self.bytes_left = self.bytes_left.saturating_sub(JOB_BYTES + bytes);
             self.jobs.records.push(&stored);
-            coordinator.store.count_out(id.key, 1, bytes);
+            coordinator.store.logs.count_out(id.key, 1, bytes);
             offsets.push(stored.offset);
         }
         let (partition, shares) = (
-            coordinator.store.place(id.key).1,
+            coordinator.store.logs.place(id.key).1,
             &mut coordinator.groups.shares,
         );
         shares.advance(id, start..next);
@@ -543,6 +557,7 @@ impl<F: Fs> Response<F> for FetchResponse<'_> {
             selection.add(start..batches_end, wanted);
         } else if let Some((partition, limits)) = coordinator
             .store
+            .logs
             .partitions
             .get_mut(id.key)
             .zip(self.room.limits(u64::MAX))
@@ -565,6 +580,7 @@ impl<F: Fs> Response<F> for FetchResponse<'_> {
         }
         coordinator
             .store
+            .logs
             .count_out(id.key, selection.records, bytes);
         coordinator.groups.shares.advance(id, start..selection.next);
         for offsets in selection.offsets {

@@ -45,8 +45,8 @@ impl<F: Fs> Coordinator<'_, F> {
         if !self.groups.shares.in_topic(group, topic).is_empty() {
             return invalid("names a topic that the group reads; choose another");
         }
-        let first = self.store.partition_key(topic, 0);
-        match first.and_then(|key| Some(self.store.log(key)?.config())) {
+        let first = self.store.logs.partition_key(topic, 0);
+        match first.and_then(|key| Some(self.store.logs.log(key)?.config())) {
             Some(config) if config.cleanup.compacts() || config.record_version == Layout::V1 => {
                 invalid(
                     "names a topic that cannot keep every dead letter; choose one with cleanup.policy=delete and record.version=3",
@@ -97,6 +97,7 @@ impl<F: Fs> Coordinator<'_, F> {
             // A failed write may have dropped the copy before the sync.
             if self
                 .store
+                .logs
                 .log(run.key)
                 .is_some_and(|log| log.durable_offset() > run.first_offset)
             {
@@ -138,14 +139,15 @@ impl<F: Fs> Coordinator<'_, F> {
         let topic = topic.ok_or_else(errors::topic_is_gone)?.to_owned();
         self.check_setter(source, &topic)?;
         self.prepare_dead_letters(&source.group, &topic, false, now)?;
-        let partitions = self.store.find_topic(topic.as_bytes())?.1.partition_count();
+        let (_, found) = self.store.logs.find_topic(topic.as_bytes())?;
+        let partitions = found.partition_count();
         let target = Target {
             topic: topic.as_bytes(),
             partition: source.number.checked_rem(partitions),
         };
         let Range { mut start, end } = span.offsets;
         while start < end {
-            self.store.written(id.key)?;
+            self.store.logs.written(id.key)?;
             let limits = (end.abs_diff(start), READ_BYTES);
             let read = self.decode_shared(
                 (id, Kind::Failed),
@@ -162,7 +164,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 Err(Error::Corrupt(damage)) if damage.next > start => {
                     (damage.next.min(end), "corrupt")
                 }
-                Err(error) => return Err(self.store.explain_error(id.key, error)),
+                Err(error) => return Err(self.store.logs.explain_error(id.key, error)),
             };
             let records = read
                 .iter()
@@ -202,10 +204,11 @@ impl<F: Fs> Coordinator<'_, F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, RequestError> {
-        let (key, _) = self.store.find_partition(target)?;
+        let (key, _) = self.store.logs.find_partition(target)?;
         let replace_limit = |broker: &mut Self, bytes| {
             broker
                 .store
+                .logs
                 .partitions
                 .get_mut(key)
                 .map_or(0, |partition| partition.log.replace_message_limit(bytes))
@@ -219,6 +222,7 @@ impl<F: Fs> Coordinator<'_, F> {
     fn warn_uncopied(&mut self, id: ShareId, offsets: &Range<i64>, error: &RequestError, now: Now) {
         if let Some((partition, source)) = self
             .store
+            .logs
             .partitions
             .get_mut(id.key)
             .zip(self.groups.shares.get(id))

@@ -31,7 +31,7 @@ impl<F: Fs> Coordinator<'_, F> {
         (from, isolation): (OffsetReset, Isolation),
         now: Now,
     ) -> Result<(), RequestError> {
-        let keys = &self.store.find_topic(topic.as_bytes())?.1.partitions;
+        let keys = &self.store.logs.find_topic(topic.as_bytes())?.1.partitions;
         let known = self.groups.shares.in_topic(group, topic);
         if known.len() == keys.len() {
             return Ok(());
@@ -51,12 +51,15 @@ impl<F: Fs> Coordinator<'_, F> {
         let mut starts: Vec<_> = missing.map(|(_, &key)| (key, 0)).collect();
         starts.order_by_key(|(key, _)| *key);
         for (key, start) in &mut starts {
-            *start = match self.store.log(*key).filter(|log| log.is_offline()) {
+            *start = match self.store.logs.log(*key).filter(|log| log.is_offline()) {
                 Some(log) => spec.lower_bound(log.log_start_offset(), log.read_end(isolation)),
-                None => self.store.offset_of(*key, spec, isolation, now)?,
+                None => self.store.logs.offset_of(*key, spec, isolation, now)?,
             };
             if matches!(spec, OffsetSpec::Latest)
-                && let Some(end) = self.store.note_group_start(group, *key)
+                && let Some(end) =
+                    self.store
+                        .rollback
+                        .note_group_start(&self.store.logs, group, *key)
             {
                 *start = end.min(*start);
             }
@@ -144,9 +147,9 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         offset: i64,
     ) -> Result<(PartitionKey, i64), RequestError> {
-        let (key, _) = self.store.find_partition(target)?;
-        self.check_shareable(group, self.store.place(key).0)?;
-        let log = &self.store.written(key)?.log;
+        let (key, _) = self.store.logs.find_partition(target)?;
+        self.check_shareable(group, self.store.logs.place(key).0)?;
+        let log = &self.store.logs.written(key)?.log;
         Ok((
             key,
             offset.min(log.high_watermark()).max(log.log_start_offset()),
@@ -201,8 +204,8 @@ impl<F: Fs> Coordinator<'_, F> {
         key: PartitionKey,
         next: i64,
     ) -> Option<SharePartition> {
-        let partition = self.store.partitions.get(key)?;
-        let topic = self.store.topics.get(partition.topic)?;
+        let partition = self.store.logs.partitions.get(key)?;
+        let topic = self.store.logs.topics.get(partition.topic)?;
         Some(SharePartition {
             group: Rc::clone(group),
             topic: (*topic.name).into(),
@@ -251,6 +254,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let unknown = || RequestError::new(ShareFault::UnknownTopicId, "no topic has this id");
         let topic = &self
             .store
+            .logs
             .topics
             .find_uuid(topic_id)
             .ok_or_else(unknown)?
@@ -270,7 +274,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .groups
             .shares
             .next_deadline()
-            .filter(|_| self.store.state_error().is_none());
+            .filter(|_| self.store.logs.state_error().is_none());
         if due.is_none_or(|due| due > clock.now().mono) {
             return false;
         }
@@ -287,11 +291,11 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// After the flush: ends locks and delays, and wakes workers.
     pub(in crate::broker) fn decide_shares(&mut self, clock: &dyn Clock) {
-        if self.store.state_error().is_none() {
+        if self.store.logs.state_error().is_none() {
             let shares = &mut self.groups.shares;
             shares.run_timers(&self.groups.configs, clock.now().mono);
             for id in std::mem::take(&mut shares.woken) {
-                self.store.waiters.wake_queued(id.key, id.group, 0);
+                self.store.readers.waiters.wake_queued(id.key, id.group, 0);
             }
         }
     }
@@ -307,17 +311,17 @@ impl<F: Fs> Coordinator<'_, F> {
                 topic: topic.as_bytes(),
                 partition: number.parse().ok(),
             };
-            if self.store.unserved.contains_key(topic) {
+            if self.store.logs.unserved.contains_key(topic) {
                 self.groups.shares.add_unloaded(group, keys);
-            } else if self.store.topics.find(target.topic).is_none() {
+            } else if self.store.logs.topics.find(target.topic).is_none() {
                 for key in keys {
                     self.groups
                         .committed
                         .forgotten
                         .insert(&topic.into(), key.into());
                 }
-            } else if let Ok((key, _)) = self.store.find_partition(target)
-                && let Some(log) = self.store.log(key)
+            } else if let Ok((key, _)) = self.store.logs.find_partition(target)
+                && let Some(log) = self.store.logs.log(key)
                 && let Some(mut partition) = self.share_partition(group, key, 0)
                 && let Some(next) = stored.next_in(partition.topic_id)
             {

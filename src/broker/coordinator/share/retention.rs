@@ -44,21 +44,31 @@ impl<F: Fs> Broker<F> {
     fn job_near_total_limit(&self) -> Option<OldestJob<'_, F>> {
         let arrival_ms = |job: &OldestJob<'_, F>| job.log.retention().arrival_ms_of(job.offset);
         let deletable = self.oldest_jobs().filter(|job| !job.is_exempt_from_total);
-        deletable
-            .min_by_key(arrival_ms)
-            .filter(|job| self.store.is_near_total_limit(arrival_ms(job)))
+        deletable.min_by_key(arrival_ms).filter(|job| {
+            self.store
+                .upkeep
+                .retention
+                .is_near_total_limit(&self.store.logs, arrival_ms(job))
+        })
     }
 
     fn oldest_jobs(&self) -> impl Iterator<Item = OldestJob<'_, F>> {
         let shares = &self.groups.shares;
         shares.partitions().filter_map(move |(id, partition)| {
-            let (log, topic) = (self.store.log(id.key)?, self.store.topic_of(id.key)?);
+            let (log, topic) = (
+                self.store.logs.log(id.key)?,
+                self.store.logs.topic_of(id.key)?,
+            );
             let offset = shares.start(id)?.max(log.log_start_offset());
             (offset < log.last_stable_offset()).then(|| OldestJob {
                 partition,
                 log,
                 offset,
-                is_exempt_from_total: self.store.is_exempt(topic),
+                is_exempt_from_total: self
+                    .store
+                    .upkeep
+                    .retention
+                    .is_exempt(&self.store.logs, topic),
             })
         })
     }

@@ -88,9 +88,9 @@ impl<F: Fs> Store<F> {
     }
 
     fn online_log(&self, (topic, number): &(Rc<str>, u32)) -> Option<(TopicUuid, &Log<F>)> {
-        let key = self.partition_key(topic, *number)?;
-        let log = self.log(key).filter(|log| !log.is_offline())?;
-        Some((self.topic_of(key)?.uuid, log))
+        let key = self.logs.partition_key(topic, *number)?;
+        let log = self.logs.log(key).filter(|log| !log.is_offline())?;
+        Some((self.logs.topic_of(key)?.uuid, log))
     }
 }
 

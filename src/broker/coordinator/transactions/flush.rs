@@ -48,13 +48,13 @@ impl<F: Fs> Coordinator<'_, F> {
         let due = self
             .transactions
             .next_deadline()
-            .filter(|_| self.store.state_error().is_none());
+            .filter(|_| self.store.logs.state_error().is_none());
         if due.is_none_or(|due| due > clock.now().mono) {
             return Vec::new();
         }
         let now = clock.now();
-        if let Err(error) = self.store.check_owner(now) {
-            self.store.durability.fail_state(STATE.topic, error);
+        if let Err(error) = self.store.logs.check_owner(now) {
+            self.store.logs.durability.fail_state(STATE.topic, error);
             return Vec::new();
         }
         self.transactions.expire(now);
@@ -95,7 +95,7 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         let changed = self
             .transactions
             .unsettled
@@ -122,26 +122,26 @@ impl<F: Fs> Coordinator<'_, F> {
         let last_error = self.transactions.last_error(&settling.id);
         // An open transaction holds back retention, which would make room.
         if last_error.is_some_and(|error| error.code == ErrorCode::DiskFull)
-            && let Err(error) = self.store.context.checkpoints.remove_spare()
+            && let Err(error) = self.store.logs.context.checkpoints.remove_spare()
         {
             log::debug!("{error}");
         }
         settling.keys = self.txn_partitions(&settling.id);
         let mut dirty = settling.keys.clone();
         dirty.retain(|&key| {
-            let found = self.store.partitions.get(key);
+            let found = self.store.logs.partitions.get(key);
             found.is_some_and(|found| found.unflushed.is_some() && found.log.is_dirty())
         });
         // Plain appends to these partitions can share the sync of the decision.
         let has_data = |&key: &PartitionKey| {
-            self.store.written(key).is_ok() && self.store.has_unsynced_transaction(key)
+            self.store.logs.written(key).is_ok() && self.store.has_unsynced_transaction(key)
         };
         if dirty.iter().any(has_data) {
             self.store.journal_appends(&dirty, clock);
             self.store.prepare_syncs(&dirty, clock);
         }
         for &key in &settling.keys {
-            if self.store.written(key).is_ok() && self.store.has_unsynced_transaction(key) {
+            if self.store.logs.written(key).is_ok() && self.store.has_unsynced_transaction(key) {
                 self.store.sync(key, clock);
             }
         }
@@ -151,13 +151,13 @@ impl<F: Fs> Coordinator<'_, F> {
     fn txn_partitions(&self, id: &str) -> Vec<PartitionKey> {
         let txn = self.transactions.get(id).into_iter();
         txn.flat_map(|txn| &txn.partitions)
-            .filter_map(|(topic, number)| self.store.partition_key(topic, *number))
+            .filter_map(|(topic, number)| self.store.logs.partition_key(topic, *number))
             .collect()
     }
 
     /// Steps 2 and 4.
     fn store_records(&mut self, all: &[Settling], clock: &dyn Clock) -> Result<(), RequestError> {
-        self.store.check_state_logs()?;
+        self.store.logs.check_state_logs()?;
         let records = all
             .iter()
             .filter_map(|Settling { id, .. }| Some((id, self.transactions.take_record(id)?)));
@@ -188,14 +188,14 @@ impl<F: Fs> Coordinator<'_, F> {
     /// Writes a state log now, and syncs it unless the policy is `never`.
     fn store_state(&mut self, log: StateLog, clock: &dyn Clock) -> Result<(), RequestError> {
         let Some(key) = self.store.state_partition(log) else {
-            return self.store.check_state_logs();
+            return self.store.logs.check_state_logs();
         };
         self.store.journal_unflushed(clock);
-        self.store.written(key)?;
-        if self.store.settings.fsync == FsyncPolicy::Never {
+        self.store.logs.written(key)?;
+        if self.store.logs.settings.fsync == FsyncPolicy::Never {
             // Markers follow at once, and a log that fails keeps only what is published.
             self.store.publish(key);
-            return self.store.check_state_logs();
+            return self.store.logs.check_state_logs();
         }
         self.store
             .sync_state(log, self.store.state_end_offset(log), clock.now())
@@ -266,7 +266,7 @@ impl<F: Fs> Coordinator<'_, F> {
             ..decision.producer
         };
         // For the write, which the markers of a partition share.
-        let found = self.store.partitions.get(key);
+        let found = self.store.logs.partitions.get(key);
         let is_shared = found.is_some_and(|found| found.unflushed.is_some());
         work::charge(if is_shared { work::CALL } else { work::FILE });
         let log = &mut self.store.add_to_flush(key)?.log;
@@ -320,7 +320,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .get(id)
             .filter(|txn| txn.decision.is_some());
         let mut partitions = decided.into_iter().flat_map(|txn| &txn.partitions);
-        partitions.try_for_each(|(topic, _)| self.store.check_served(topic.as_bytes()))
+        partitions.try_for_each(|(topic, _)| self.store.logs.check_served(topic.as_bytes()))
     }
 
     /// Fails unless the markers of this flush are stored.
@@ -333,8 +333,8 @@ impl<F: Fs> Coordinator<'_, F> {
         }) else {
             return Ok(());
         };
-        let (topic, number) = self.store.place(key);
-        let cause = self.store.partitions.verdict(key).error.as_ref();
+        let (topic, number) = self.store.logs.place(key);
+        let cause = self.store.logs.partitions.verdict(key).error.as_ref();
         let code = cause.map_or(ErrorCode::Storage, |error| error.code);
         Err(RequestError::new(
             code,
@@ -359,7 +359,7 @@ impl<F: Fs> Coordinator<'_, F> {
 impl<F: Fs> Store<F> {
     /// Nothing is known about an offline partition, so it may lack one.
     pub(super) fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
-        self.partitions.get(key).is_some_and(|found| {
+        self.logs.partitions.get(key).is_some_and(|found| {
             found.log.is_offline() || found.log.lacks_marker(decision.producer)
         })
     }

@@ -40,10 +40,11 @@ const DEFAULT_TIMEOUT_MS: i64 = 60_000;
 impl<F: Fs> Coordinator<'_, F> {
     /// Older releases would show aborted records.
     fn allow_transactions(&mut self, now: Now) -> Result<(), RequestError> {
-        self.store.check_owner(now)?;
-        self.store.check_state_logs()?;
+        self.store.logs.check_owner(now)?;
+        self.store.logs.check_state_logs()?;
         let raised = self
             .store
+            .logs
             .context
             .checkpoints
             .raise_format(FORMAT_3, "transactions");
@@ -112,8 +113,8 @@ impl<F: Fs> Coordinator<'_, F> {
         key: PartitionKey,
         now: Now,
     ) -> Result<(), RequestError> {
-        let log = self.store.log(key).ok_or_else(errors::topic_is_gone)?;
-        let (topic, number) = self.store.place(key);
+        let log = self.store.logs.log(key).ok_or_else(errors::topic_is_gone)?;
+        let (topic, number) = self.store.logs.place(key);
         if log.is_offline() || log.has_failed() && self.store.has_unsynced_transaction(key) {
             return Err(errors::of_partition(&log.refusal(), topic, number));
         }
@@ -153,7 +154,7 @@ impl<F: Fs> Coordinator<'_, F> {
             let message = "a transaction cannot commit offsets of a share group (a queue)";
             return Err(RequestError::new(GroupFault::UnknownGroup, message));
         }
-        let (_, partition) = self.store.find_partition(target)?;
+        let (_, partition) = self.store.logs.find_partition(target)?;
         let topic = &String::from_utf8_lossy(target.topic);
         let place = Place::new(group, topic, partition);
         self.groups.committed.check(place, &commit)?;
@@ -173,6 +174,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups.check_group_name(group)?;
         let offset = self
             .store
+            .logs
             .resolve_isolated(Isolation::Committed, target, offset, now)?;
         self.stage_offset(&id, group, target, Commit::at(offset), now)
     }

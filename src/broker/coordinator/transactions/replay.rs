@@ -10,7 +10,7 @@ use super::ends::OpenBatches;
 use crate::api::word::unescape;
 use crate::api::{PartitionKey, RequestError, quoted};
 use crate::broker::coordinator::Coordinator;
-use crate::broker::registry::is_internal;
+use crate::broker::logs::registry::is_internal;
 use crate::broker::store::Store;
 use crate::broker::transactions::Transaction;
 use crate::fs::Fs;
@@ -53,9 +53,10 @@ impl<F: Fs> Coordinator<'_, F> {
         let writing = self.store.writing_producers();
         let replayed = self.store.last_states()?;
         let store = &*self.store;
-        let may_hide = |key: PartitionKey| store.may_hide(key) && !is_internal(store.place(key).0);
-        let has_damaged_topic = store.partitions.keys().into_iter().any(may_hide);
-        let offline = store.check_all_online().err();
+        let may_hide =
+            |key: PartitionKey| store.may_hide(key) && !is_internal(store.logs.place(key).0);
+        let has_damaged_topic = store.logs.partitions.keys().into_iter().any(may_hide);
+        let offline = store.logs.check_all_online().err();
         let mut states = StoredStates::default();
         for (id, last) in replayed.states {
             let mut txn = last.txn;
@@ -171,7 +172,7 @@ impl<F: Fs> Store<F> {
     /// Whether damage may hide batches. Once repaired, they would lack a marker, and be aborted or
     /// take the outcome of their producer's next transaction.
     fn may_hide(&self, key: PartitionKey) -> bool {
-        self.log(key).is_some_and(Log::may_hide_transactions)
+        self.logs.log(key).is_some_and(Log::may_hide_transactions)
     }
 
     /// Keeps the markers of a stored commit from ending the producer's next transaction.
@@ -188,7 +189,8 @@ impl<F: Fs> Store<F> {
             return Ok(());
         };
         let is_damaged = |(topic, number): &(Rc<str>, u32)| {
-            self.partition_key(topic, *number)
+            self.logs
+                .partition_key(topic, *number)
                 .is_some_and(|key| self.may_hide(key))
         };
         // An intact partition without its marker shows that no other transaction has begun.
@@ -215,8 +217,8 @@ impl<F: Fs> Store<F> {
             txn.offsets.clear();
         }
         let is_unfinished = |(topic, number): &(Rc<str>, u32)| {
-            self.check_served(topic.as_bytes()).is_err()
-                || self.partition_key(topic, *number).is_some_and(|key| {
+            self.logs.check_served(topic.as_bytes()).is_err()
+                || self.logs.partition_key(topic, *number).is_some_and(|key| {
                     self.lacks_marker(key, decision)
                         || self.has_unsynced_transaction(key)
                         || self.may_hide(key)

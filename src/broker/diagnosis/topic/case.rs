@@ -11,7 +11,7 @@ use crate::api::{Now, counted, in_quotes};
 use crate::auth::Resource;
 use crate::broker::diagnosis::answer::FRESH;
 use crate::broker::diagnosis::{Viewer, client_key};
-use crate::broker::registry::Topic;
+use crate::broker::logs::registry::Topic;
 use crate::broker::usage::Client;
 use crate::murmur2::murmur2;
 

@@ -9,7 +9,7 @@ use crate::api::{as_word, counted, quoted};
 use crate::auth::Resource;
 use crate::broker::diagnosis::answer::Rank;
 use crate::broker::diagnosis::evidence::{PATIENCE, SAMPLE_INTERVAL};
-use crate::broker::registry::Topic;
+use crate::broker::logs::registry::Topic;
 use crate::broker::usage::{Client, LAST_PARTITION};
 use crate::broker::{Broker, Refusal};
 use crate::fs::Fs;
@@ -102,7 +102,7 @@ fn mention_similar<'b, F: Fs>(
     let name = case.viewer.suggest_topic(&case.topic.name)?;
     text.extend([" A topic with a similar name exists: ", &name, "."]);
     let letters = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");
-    let topic = broker.store.topics.named(name.as_bytes());
+    let topic = broker.store.logs.topics.named(name.as_bytes());
     topic.filter(|_| letters(&name) != letters(&case.topic.name))
 }
 

@@ -164,7 +164,7 @@ fn workers_without_group<F: Fs>(case: &Case<'_>, broker: &Broker<F>) -> Option<F
         .zip(&case.topic.partitions)
         .map(|(number, &key)| {
             let (mut all, mut others) = (0_usize, 0);
-            for fetch in broker.store.waiters.fetches.of_partition(key) {
+            for fetch in broker.store.readers.waiters.fetches.of_partition(key) {
                 if fetch.at + fetch.max_wait + SAMPLE_INTERVAL >= case.now.mono {
                     all += 1;
                     others += usize::from(!is_member(fetch.connection));

@@ -66,8 +66,8 @@ impl<F: Fs> Broker<F> {
     /// Names the key that has most of the recent records in the group's busiest partition, if one has. It takes one read.
     pub(in crate::broker) fn add_hot_key(&mut self, diagnosis: &mut Diagnosis) -> Option<()> {
         let (topic, number) = diagnosis.busiest.as_ref()?;
-        let partition = self.store.partition_key(topic, *number)?;
-        let log = &mut self.store.written(partition).ok()?.log;
+        let partition = self.store.logs.partition_key(topic, *number)?;
+        let log = &mut self.store.logs.written(partition).ok()?.log;
         let end = log.high_watermark();
         let start = end
             .saturating_sub_unsigned(READ_RECORDS)

@@ -105,7 +105,7 @@ impl<F: Fs> Broker<F> {
         budget: Budget,
         now: Now,
     ) -> Result<Option<Pause>, RequestError> {
-        let (_, topic) = self.store.find_topic(&inspection.topic)?;
+        let (_, topic) = self.store.logs.find_topic(&inspection.topic)?;
         if inspection.uuid != Some(topic.uuid) {
             if inspection.uuid.replace(topic.uuid).is_some() {
                 (inspection.groups, inspection.last_group) = (Vec::new(), None);
@@ -126,7 +126,7 @@ impl<F: Fs> Broker<F> {
         budget: Budget,
         now: Now,
     ) -> Result<ControlFlow<TopicReport, Pause>, RequestError> {
-        let (_, topic) = self.store.find_topic(&inspection.topic)?;
+        let (_, topic) = self.store.logs.find_topic(&inspection.topic)?;
         let groups = &mut inspection.groups;
         while groups.len() < GROUPS_MAX
             && inspection.divisor.is_none()
@@ -187,6 +187,7 @@ impl<F: Fs> Broker<F> {
         if access.settings {
             let config = self
                 .store
+                .logs
                 .in_force_for_deletion(Some(&case.topic.overrides))
                 .log_config();
             found.extend(retention::findings(case, &self.store, &config));

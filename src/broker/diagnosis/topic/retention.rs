@@ -11,7 +11,7 @@ use crate::api::{Now, counted};
 use crate::auth::shell_command;
 use crate::broker::configs::Config;
 use crate::broker::diagnosis::answer::{FRESH, Rank};
-use crate::broker::registry::Topic;
+use crate::broker::logs::registry::Topic;
 use crate::broker::store::Store;
 use crate::broker::usage::Client;
 use crate::broker::warnings::format_bytes;
@@ -66,7 +66,10 @@ fn deleted<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
     };
     let size =
         u64::try_from(config.retention_bytes).map_or_else(|_| "unlimited".to_owned(), format_bytes);
-    let deletions = store.logs_of(case.topic).filter_map(Log::last_deletion);
+    let deletions = store
+        .logs
+        .logs_of(case.topic)
+        .filter_map(Log::last_deletion);
     let Some((at_ms, reason)) = deletions.max_by_key(|(at_ms, _)| *at_ms) else {
         let text = format!(
             "The first {} had gone before the broker started, so only its log can say whether by retention or a trim. retention.ms is now {time}, and retention.bytes is {size}.",
@@ -123,7 +126,7 @@ fn deleted<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
 
 fn old_timestamps<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
     let in_1970 = case.sample.in_1970;
-    let is_losing = store.loses_late_records(case.topic, case.now);
+    let is_losing = store.logs.loses_late_records(case.topic, case.now);
     let (rank, words, effect) = if is_losing {
         (
             Rank::Harm,
@@ -137,7 +140,7 @@ fn old_timestamps<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
             "Retention and lookups by time go by these timestamps.",
         )
     };
-    let finding = if in_1970 > 0 || store.loses_records_of_1970(case.topic, case.now) {
+    let finding = if in_1970 > 0 || store.logs.loses_records_of_1970(case.topic, case.now) {
         let count = (in_1970 > 0).then(|| format!(" ({})", case.of_sample(in_1970)));
         let text = format!(
             "Records arrived with timestamps in 1970{}, as when a producer gives seconds instead of milliseconds, or 0. {effect}",
@@ -149,7 +152,7 @@ fn old_timestamps<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
         )
     } else if is_losing {
         let text = format!("Records arrived with old timestamps. {effect}");
-        let backfill = store.backfill_option(case.topic, case.now);
+        let backfill = store.logs.backfill_option(case.topic, case.now);
         Lifetime
             .warning("old_timestamps", text)
             .advise("To keep such records, raise retention.ms:")
@@ -196,7 +199,7 @@ fn future_timestamps(case: &Case<'_>) -> Option<Finding> {
 fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
     let text = store.describe_lifetime(case.topic, &case.scan.oldest?, case.now);
     let text = format!("{text} Consuming a record never deletes it.");
-    let setting = store.logs_of(case.topic).find_map(|log| {
+    let setting = store.logs.logs_of(case.topic).find_map(|log| {
         let by_size = log
             .retention()
             .advised_segment_bytes()
@@ -221,10 +224,10 @@ fn oldest<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
 /// Records that a limit no longer covers, but that are still there.
 fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Option<Finding> {
     let has_retention = config.cleanup.deletes() && !config.keeps_all;
-    let is_losing = store.loses_late_records(case.topic, case.now);
+    let is_losing = store.logs.loses_late_records(case.topic, case.now);
     let oldest = case.scan.oldest.filter(|_| has_retention && !is_losing)?;
     let age_ms = case.now.wall_ms.saturating_sub(oldest.since_ms);
-    let sizes = store.logs_of(case.topic).map(Log::bytes);
+    let sizes = store.logs.logs_of(case.topic).map(Log::bytes);
     let (total, largest) = sizes.fold((0, 0), |(sum, max), it| (sum + it, it.max(max)));
     let limit = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
     let is_old = (0..age_ms).contains(&config.retention_ms);
@@ -241,14 +244,23 @@ fn overdue<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Opti
     } else {
         return None;
     };
-    let settings = store.in_force(Some(&case.topic.overrides)).log_settings();
+    let settings = store
+        .logs
+        .in_force(Some(&case.topic.overrides))
+        .log_settings();
     let (reason, advice) = match (oldest.obstacle, oldest.due) {
         (Some(obstacle), _) => (obstacle, "Retention continues when that ends.".to_owned()),
         (None, Some(_)) => (
             "the next retention check has not run yet",
             format!(
                 "Wait {}, or lower log.retention.check.interval.ms.",
-                span(store.retention.next_pass().saturating_sub(case.now.mono))
+                span(
+                    store
+                        .upkeep
+                        .retention
+                        .next_pass()
+                        .saturating_sub(case.now.mono)
+                )
             ),
         ),
         _ if is_old && oldest.is_merged => (
@@ -296,7 +308,7 @@ fn ignored_setting<F: Fs>(
     store: &Store<F>,
     config: &LogConfig,
 ) -> Option<Finding> {
-    let default = store.in_force_for_deletion(None).log_config();
+    let default = store.logs.in_force_for_deletion(None).log_config();
     let has_limit = config.retention_ms >= 0 && config.retention_ms != default.retention_ms
         || config.retention_bytes >= 0 && config.retention_bytes != default.retention_bytes;
     let (setting, limit_ms, advice) = if !config.cleanup.deletes() && has_limit {
@@ -335,6 +347,7 @@ fn ignored_setting<F: Fs>(
 /// the sample decides.
 fn ignored_codec<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
     let warning = store
+        .logs
         .in_force(Some(&case.topic.overrides))
         .ignored_codec()?;
     let uncompressed = case.sample.uncompressed;
@@ -361,7 +374,7 @@ impl<F: Fs> Store<F> {
         oldest: &OldestSegment,
         now: Now,
     ) -> String {
-        let in_force = self.in_force(Some(&topic.overrides));
+        let in_force = self.logs.in_force(Some(&topic.overrides));
         let config = in_force.log_settings();
         let subject = format!("The oldest record of {}/{}", topic.name, oldest.partition);
         let check_ms = in_force.value(Config::RetentionCheckIntervalMs);
@@ -371,7 +384,7 @@ impl<F: Fs> Store<F> {
             return "Nothing is deleted, because some settings of the topic cannot be read."
                 .to_owned();
         }
-        let delayed = self.in_force_for_deletion(Some(&topic.overrides));
+        let delayed = self.logs.in_force_for_deletion(Some(&topic.overrides));
         if delayed.log_config() != config.released {
             sentences.push(
                 "Deletion waits for up to a day, because the broker was started without a setting \
@@ -392,7 +405,7 @@ impl<F: Fs> Store<F> {
         } else if let Some(reason) = oldest.due {
             sentences.push(format!(
                 "{subject} is in a segment that is {reason}. It goes at the next retention check, in {} (log.retention.check.interval.ms is {interval}).",
-                span(self.retention.next_pass().saturating_sub(now.mono))
+                span(self.upkeep.retention.next_pass().saturating_sub(now.mono))
             ));
             if oldest.roll_ms.is_some() && reason == Reason::Time {
                 sentences.push("A new record before then would keep it, because the segment is still active (segment.ms).".to_owned());
@@ -407,10 +420,10 @@ impl<F: Fs> Store<F> {
                 "Deletion follows within {interval} (log.retention.check.interval.ms)."
             ));
         }
-        if self.settings.retention_total_bytes > 0 && in_force.allows_deletion() {
+        if self.logs.settings.retention_total_bytes > 0 && in_force.allows_deletion() {
             sentences.push(format!(
                 "The broker also deletes the oldest segments when all topics together exceed {} (--retention-total-bytes).",
-                format_bytes(self.settings.retention_total_bytes)
+                format_bytes(self.logs.settings.retention_total_bytes)
             ));
             if in_force.is_permanent() {
                 let exception =

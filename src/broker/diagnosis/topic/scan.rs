@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::report::PartitionRow;
 use super::sample::{READ_BYTES, READ_RECORDS, Sample};
 use crate::api::{Now, PartitionKey};
-use crate::broker::registry::Topic;
+use crate::broker::logs::registry::Topic;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::cleanup::lifetime::{CompactionBacklog, OldestSegment};
@@ -55,8 +55,8 @@ pub(super) struct Scan {
 
 impl Scan {
     pub(super) fn new<F: Fs>(store: &Store<F>, topic: &Topic, divisor: u64) -> Self {
-        let total: u64 = store.logs_of(topic).map(Log::record_count).sum();
-        let bytes: u64 = store.logs_of(topic).map(Log::bytes).sum();
+        let total: u64 = store.logs.logs_of(topic).map(Log::record_count).sum();
+        let bytes: u64 = store.logs.logs_of(topic).map(Log::bytes).sum();
         let record_bytes = (bytes / total.max(1)).max(1);
         Self {
             keys: topic.partitions.clone(),
@@ -80,7 +80,7 @@ impl Scan {
             let outcome = if self.unread.is_empty() || !may_read || self.work > SAMPLE_WORK_MAX {
                 self.is_partial |= !std::mem::take(&mut self.unread).is_empty();
                 let key = *self.keys.get(self.rows.len())?;
-                if let Ok(partition) = store.written(key)
+                if let Ok(partition) = store.logs.written(key)
                     && !partition.log.preload_segments(Some(i64::MAX), budget)
                 {
                     return Some(Pause::NextTurn);
@@ -93,7 +93,7 @@ impl Scan {
                     bytes: READ_BYTES,
                 };
                 let from = self.head.as_ref().unwrap_or(&self.unread).start;
-                if !store.prefetch_log(key, from, read) {
+                if !store.logs.prefetch_log(key, from, read) {
                     return Some(Pause::Disk);
                 }
                 self.read(store, key)
@@ -117,7 +117,7 @@ impl Scan {
         now: Now,
     ) -> Option<()> {
         work::charge(work::FILE);
-        let (partition, log) = (store.place(key).1, store.log(key));
+        let (partition, log) = (store.logs.place(key).1, store.logs.log(key));
         let earliest = log.map_or(0, Log::log_start_offset);
         let latest = log.map_or(0, Log::high_watermark);
         let records = log.map_or(0, Log::record_count);
@@ -129,8 +129,8 @@ impl Scan {
             sampled: None,
             keys: None,
         });
-        let has_failed = store.cleaner.has_failed(key);
-        let log = &mut store.written(key).ok()?.log;
+        let has_failed = store.upkeep.cleaner.has_failed(key);
+        let log = &mut store.logs.written(key).ok()?.log;
         let candidates = self
             .oldest
             .into_iter()
@@ -163,7 +163,10 @@ impl Scan {
     }
 
     fn read<F: Fs>(&mut self, store: &mut Store<F>, key: PartitionKey) -> Option<()> {
-        let (log, row) = (&mut store.written(key).ok()?.log, self.rows.last_mut()?);
+        let (log, row) = (
+            &mut store.logs.written(key).ok()?.log,
+            self.rows.last_mut()?,
+        );
         if let Some(head) = self.head.take() {
             // Retention may have deleted them by now.
             let _ = self.oldest_records.read(log, row.partition, head);

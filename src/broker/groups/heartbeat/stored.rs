@@ -16,7 +16,7 @@ use super::{GROUP_TAG, HeartbeatGroups, MEMBER_TAG, Shared};
 use crate::api::MemberProfile;
 use crate::broker::groups::configs::GroupConfigs;
 use crate::broker::groups::metadata::Replayed;
-use crate::broker::registry::Topics;
+use crate::broker::logs::registry::Topics;
 use crate::ordered::SharedSort;
 use crate::storage::data_dir::TopicUuid;
 

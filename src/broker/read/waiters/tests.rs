@@ -11,11 +11,11 @@ fn read(key: PartitionKey) -> Wait {
         number: 0,
         offset: 0,
     };
-    Wait::Parked(Parked::Read {
+    Wait::Parked(Parked::Read(ParkedRead {
         at,
         limits: ReadLimits::new(1, 1, false),
         crc: CrcMode::Check,
-    })
+    }))
 }
 
 fn tail(keys: &[PartitionKey]) -> Wait {

@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 
 use crate::api::{Now, PartitionKey, counted};
-use crate::broker::registry::{Topic, is_internal};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::{Topic, is_internal};
 use crate::fs::Fs;
 use crate::storage::Log;
 use crate::storage::cleanup::permanent::{Rank, spared};
@@ -19,7 +19,7 @@ pub(super) fn is_complete<F: Fs>(log: &Log<F>) -> bool {
     log.log_start_offset() == 0 || matches!(log.last_deletion(), Some((_, Reason::LogStart)))
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     pub(in crate::broker) fn is_permanent(&self, topic: &Topic) -> bool {
         !is_internal(&topic.name) && self.in_force(Some(&topic.overrides)).is_permanent()
     }

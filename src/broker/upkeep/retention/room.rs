@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Rules;
+use super::{Retention, Rules};
 use crate::api::PartitionKey;
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
+use crate::broker::upkeep::backup::Backup;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
 
@@ -44,56 +45,56 @@ impl Default for Room {
     }
 }
 
-impl<F: Fs> Store<F> {
+impl Retention {
     #[inline]
-    pub(in crate::broker) fn is_room_check_due(&self) -> bool {
-        self.stats.traffic.bytes_in >= self.retention.room.due_bytes
+    pub(in crate::broker) fn is_room_check_due<F: Fs>(&self, logs: &Logs<F>) -> bool {
+        logs.traffic.bytes_in >= self.room.due_bytes
     }
 
     /// Delays appends that could fill the disk before the data that was given up has left it.
     #[inline]
-    pub(in crate::broker) fn watch_room(&mut self) {
-        if !self.retention.room.is_releasing {
+    pub(in crate::broker) fn watch_room<F: Fs>(&mut self, logs: &mut Logs<F>, backup: &Backup) {
+        if !self.room.is_releasing {
             return;
         }
-        self.removals.files.end_delays();
-        let is_releasing = !self.retention.is_idle()
-            || self.retention.due.is_zero()
-            || self.removals.files.due_bytes(self.time.turn_start) > 0;
-        self.retention.room.is_releasing = is_releasing;
-        self.retention.room.is_behind = is_releasing
-            && self.backup.paused_until().is_none()
-            && !self.ownership.is_refused()
-            && self.lacks_append_room();
+        logs.removals.files.end_delays();
+        let is_releasing = !self.is_idle()
+            || self.due.is_zero()
+            || logs.removals.files.due_bytes(logs.turn_start) > 0;
+        self.room.is_releasing = is_releasing;
+        self.room.is_behind = is_releasing
+            && backup.paused_until().is_none()
+            && !logs.ownership.is_refused()
+            && logs.lacks_append_room();
     }
 
-    pub(super) fn check_room(&mut self) {
-        let disk_room = self.disk_room();
+    pub(in crate::broker) fn check_room<F: Fs>(&mut self, logs: &Logs<F>) {
+        let disk_room = logs.disk_room();
         let step = (disk_room / CHECK_DIVISOR).clamp(CHECK_BYTES_MIN, CHECK_BYTES_MAX);
-        self.retention.room.due_bytes = self.stats.traffic.bytes_in + step;
-        let is_disk_low = self.low_space().is_some();
-        let room = &mut self.retention.room;
+        self.room.due_bytes = logs.traffic.bytes_in + step;
+        let is_disk_low = logs.low_space().is_some();
+        let room = &mut self.room;
         room.is_releasing |= is_disk_low && (room.has_omitted || !room.backlogs.is_empty());
-        if self.retention.room.has_omitted && is_disk_low {
-            self.retention.due = Duration::ZERO;
+        if self.room.has_omitted && is_disk_low {
+            self.due = Duration::ZERO;
         }
-        let is_short = is_disk_low || self.is_total_nearly_full();
-        self.context.is_space_short.set(is_short);
+        let is_short = is_disk_low || logs.is_total_nearly_full();
+        logs.context.is_space_short.set(is_short);
         if is_short {
-            for key in std::mem::take(&mut self.retention.room.backlogs) {
-                self.retention.ask(key, Rules::All);
+            for key in std::mem::take(&mut self.room.backlogs) {
+                self.ask(key, Rules::All);
             }
         }
-        self.seal_largest_tables(disk_room.min(self.total_room()));
+        self.seal_largest_tables(logs, disk_room.min(self.total_room(logs)));
     }
 
     /// Halves the active segments of tables if they exceed half the room.
-    fn seal_largest_tables(&mut self, room: u64) {
+    fn seal_largest_tables<F: Fs>(&mut self, logs: &Logs<F>, room: u64) {
         let size = |key| {
-            let log = self.log(key).filter(|log| log.settings().is_table)?;
+            let log = logs.log(key).filter(|log| log.settings().is_table)?;
             Some((log.sealable_bytes(), key))
         };
-        let mut tables: Vec<_> = self
+        let mut tables: Vec<_> = logs
             .partitions
             .keys()
             .into_iter()
@@ -109,18 +110,8 @@ impl<F: Fs> Store<F> {
         while left > total / 2
             && let Some((bytes, key)) = tables.pop()
         {
-            self.retention.ask(key, Rules::SealTable);
+            self.ask(key, Rules::SealTable);
             left -= bytes;
         }
-    }
-
-    /// Skips the delays before the sync and the compaction of a segment that was just sealed.
-    pub(super) fn compact_soon(&mut self, key: PartitionKey, mono: Duration) {
-        if self.durability.sealed.get(&key).is_some() {
-            self.durability.sealed.set(key, mono);
-        }
-        self.cleaner.sealed_early.insert(key);
-        self.cleaner.postponed.remove(&key);
-        self.cleaner.wake(mono);
     }
 }

@@ -9,10 +9,11 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashSet};
 
-use super::{Look, Rules};
+use super::{Progress, Retention, Rules, Scope};
 use crate::api::{Now, PartitionKey};
-use crate::broker::registry::{Topic, is_internal};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::{Topic, is_internal};
+use crate::broker::upkeep::backup::Backup;
 use crate::broker::warnings::format_bytes;
 use crate::fs::Fs;
 use crate::storage::Log;
@@ -78,64 +79,63 @@ struct Usage {
     active: u64,
 }
 
-impl<F: Fs> Store<F> {
+impl Retention {
     /// Schedules a check if enough was appended since the last one, and decides whether appends must wait.
     #[inline]
-    pub(in crate::broker) fn watch_total(&mut self) {
-        if self.settings.retention_total_bytes > 0 {
-            self.retention.total.is_due = self.unchecked_bytes() >= self.check_bytes();
-            self.retention.total.is_behind = self.must_delay_appends();
+    pub(in crate::broker) fn watch_total<F: Fs>(&mut self, logs: &Logs<F>, backup: &Backup) {
+        if logs.settings.retention_total_bytes > 0 {
+            self.total.is_due = self.unchecked_bytes(logs) >= check_bytes(logs);
+            self.total.is_behind = self.must_delay_appends(logs, backup);
         }
     }
 
     #[inline]
-    pub(in crate::broker) fn is_retention_behind(&self) -> bool {
-        self.retention.total.is_behind || self.retention.room.is_behind
+    pub(in crate::broker) fn delays_appends(&self) -> bool {
+        self.total.is_behind || self.room.is_behind
     }
 
     /// Appends never wait for data that cannot be deleted: every check ends, and `freed_bytes` then catches up.
-    fn must_delay_appends(&mut self) -> bool {
-        let limit = self.settings.retention_total_bytes;
-        let margin = self.check_bytes().max(limit / 2);
-        let appended = self.stats.traffic.bytes_in;
-        let total = &mut self.retention.total;
+    fn must_delay_appends<F: Fs>(&mut self, logs: &Logs<F>, backup: &Backup) -> bool {
+        let limit = logs.settings.retention_total_bytes;
+        let margin = check_bytes(logs).max(limit / 2);
+        let appended = logs.traffic.bytes_in;
+        let total = &mut self.total;
         if appended - total.freed_bytes < margin
-            || self.backup.paused_until().is_some()
-            || self.ownership.is_refused()
+            || backup.paused_until().is_some()
+            || logs.ownership.is_refused()
         {
             return false;
         }
-        let deleted = self.removals.files.due_bytes(self.time.turn_start);
+        let deleted = logs.removals.files.due_bytes(logs.turn_start);
         if deleted == 0 {
             total.freed_bytes = total.finished_bytes;
         }
         appended - total.freed_bytes >= margin
-            && self.log_bytes() + deleted > limit.saturating_add(margin)
+            && logs.log_bytes() + deleted > limit.saturating_add(margin)
     }
 
     /// What the limit leaves for the topics that it may delete from.
-    pub(super) fn total_room(&self) -> u64 {
-        match self.settings.retention_total_bytes {
+    pub(super) fn total_room<F: Fs>(&self, logs: &Logs<F>) -> u64 {
+        match logs.settings.retention_total_bytes {
             0 => u64::MAX,
-            limit => limit.saturating_sub(self.usage().exempt),
+            limit => limit.saturating_sub(self.usage(logs).exempt),
         }
-    }
-
-    pub(super) fn log_bytes(&self) -> u64 {
-        self.partitions.iter().map(|found| found.log.bytes()).sum()
     }
 
     /// Explains why the limit cannot be kept, if so.
-    pub(in crate::broker) fn total_limit_warning(&self) -> Option<String> {
-        let limit = self.settings.retention_total_bytes;
+    pub(in crate::broker) fn total_limit_warning<F: Fs>(&self, logs: &Logs<F>) -> Option<String> {
+        let limit = logs.settings.retention_total_bytes;
         if limit == 0 {
             return None;
         }
-        let Usage { exempt, held, .. } = self.usage();
+        let Usage { exempt, held, .. } = self.usage(logs);
         let cause = if exempt > limit {
-            let topics = self.topics.iter().filter(|topic| self.is_exempt(topic));
+            let topics = logs
+                .topics
+                .iter()
+                .filter(|topic| self.is_exempt(logs, topic));
             let largest =
-                topics.max_by_key(|topic| self.logs_of(topic).map(Log::bytes).sum::<u64>())?;
+                topics.max_by_key(|topic| logs.logs_of(topic).map(Log::bytes).sum::<u64>())?;
             format!(
                 "it never deletes from internal topics, small permanent ones or those without cleanup.policy=delete, which use {}; the largest is {}. Raise the limit, or shrink these topics",
                 format_bytes(exempt),
@@ -155,115 +155,135 @@ impl<F: Fs> Store<F> {
         ))
     }
 
+    /// Whether a pass must first delete what omitted settings have kept, before that displaces other
+    /// records. The first pass keeps its delay, in which an operator can correct the start.
+    pub(super) fn needs_pass_before_total<F: Fs>(&self, logs: &Logs<F>) -> bool {
+        self.total.check.is_none() && self.room.has_omitted && logs.exceeds_total()
+    }
+
     /// Begins a check or does its next step; `None` when it is over.
-    pub(super) fn total_step(&mut self, now: Now) -> Option<Look> {
-        if self.settings.retention_total_bytes == 0 {
+    pub(super) fn total_step<F: Fs>(
+        &mut self,
+        scope: &mut Scope<'_, F>,
+        now: Now,
+    ) -> Option<Progress> {
+        if scope.logs.settings.retention_total_bytes == 0 {
             return None;
         }
-        let current = self.retention.total.check.take();
-        // The first pass keeps its delay, in which an operator can correct the start.
-        if current.is_none() && self.retention.room.has_omitted && self.exceeds_total() {
-            // The pass deletes what omitted settings have kept, before it displaces other records.
-            self.begin_pass(now);
-            return Some(Look::Nothing);
-        }
-        let mut check = current.unwrap_or_else(|| self.begin_check());
-        let look = if let Some(key) = check.to_seal.pop() {
-            self.retire(key, now, |log| {
+        let current = self.total.check.take();
+        let mut check = current.unwrap_or_else(|| self.begin_check(scope));
+        let progress = if let Some(key) = check.to_seal.pop() {
+            self.retire(scope, key, now, |log| {
                 log.seal(now.wall_ms).map(|()| Retirement::Nothing)
             })
         } else if let Some(key) = check.to_rank.pop() {
-            self.rank(key, &mut check);
-            Look::Nothing
-        } else if let Some(look) = self.delete_oldest(&mut check, now) {
-            look
+            self.rank(scope.logs, key, &mut check);
+            Progress::Nothing
+        } else if let Some(progress) = self.delete_oldest(scope, &mut check, now) {
+            progress
         } else {
-            self.retention.total.finished_bytes = self.retention.total.checked_bytes;
+            self.total.finished_bytes = self.total.checked_bytes;
             return None;
         };
-        self.retention.total.check = Some(check);
-        Some(look)
+        self.total.check = Some(check);
+        Some(progress)
     }
 
-    fn begin_check(&mut self) -> Check {
-        self.retention.total.spared = self.spared_topics();
+    fn begin_check<F: Fs>(&mut self, scope: &mut Scope<'_, F>) -> Check {
+        self.total.spared = scope.logs.spared_topics();
         // Files that wait for `file.delete.delay.ms` take space too.
-        if std::mem::take(&mut self.retention.total.is_due) {
-            self.removals.files.end_delays();
-            self.check_room();
+        if std::mem::take(&mut self.total.is_due) {
+            scope.logs.removals.files.end_delays();
+            self.check_room(scope.logs);
         }
-        self.retention.total.checked_bytes = self.stats.traffic.bytes_in;
-        let limit = self.settings.retention_total_bytes;
-        let usage = self.usage();
+        self.total.checked_bytes = scope.logs.traffic.bytes_in;
+        let limit = scope.logs.settings.retention_total_bytes;
+        let usage = self.usage(scope.logs);
         let deletes_active = usage.exempt + usage.held <= limit;
         let mut check = Check {
             deletes_active,
             ..Check::default()
         };
-        let keys = || self.topics.keys(|topic| !self.is_exempt(topic));
+        let keys = || {
+            scope
+                .logs
+                .topics
+                .keys(|topic| !self.is_exempt(scope.logs, topic))
+        };
         if let Some(room) = limit.checked_sub(usage.exempt)
-            && usage.active >= self.check_bytes().max(room / ACTIVE_DIVISOR)
+            && usage.active >= check_bytes(scope.logs).max(room / ACTIVE_DIVISOR)
         {
             check.to_seal = keys();
             // Overlapping transactions would hold a segment for as long as it is active.
             check.to_seal.retain(|&key| {
                 deletes_active
-                    || self
+                    || scope
+                        .logs
                         .log(key)
                         .is_some_and(|log| log.retention().held_bytes() > 0)
             });
         }
-        if self.is_over_total(&mut check.allowance) {
+        if self.is_over_total(scope, &mut check.allowance) {
             check.to_rank = keys();
         }
         check
     }
 
-    fn delete_oldest(&mut self, check: &mut Check, now: Now) -> Option<Look> {
+    fn delete_oldest<F: Fs>(
+        &mut self,
+        scope: &mut Scope<'_, F>,
+        check: &mut Check,
+        now: Now,
+    ) -> Option<Progress> {
         let Reverse((time, key)) = check
             .oldest
             .pop()
-            .filter(|_| self.is_over_total(&mut check.allowance))?;
-        let mut look = Look::Nothing;
+            .filter(|_| self.is_over_total(scope, &mut check.allowance))?;
+        let mut progress = Progress::Nothing;
         // The partition may have changed since it was ranked.
-        if self.oldest_time(key, check) == Some(time) {
-            look = self.retire(key, now, |log| {
+        if self.oldest_time(scope.logs, key, check) == Some(time) {
+            progress = self.retire(scope, key, now, |log| {
                 if log.segment_count() == 1 {
                     log.seal(now.wall_ms)?;
                 }
                 log.retire_oldest()
             });
-            match look {
+            match progress {
                 // It cannot be deleted; ranking it again would never end.
-                Look::Nothing => return Some(look),
+                Progress::Nothing => return Some(progress),
                 // Renames that have begun must finish, whatever the total comes to.
-                Look::Waiting => self.retention.ask(key, Rules::LogStart),
-                Look::Retired => {}
+                Progress::Waiting => self.ask(key, Rules::LogStart),
+                Progress::Deleted => {}
             }
         }
-        self.rank(key, check);
-        Some(look)
+        self.rank(scope.logs, key, check);
+        Some(progress)
     }
 
-    fn rank(&mut self, key: PartitionKey, check: &mut Check) {
-        if let Some(time) = self.oldest_time(key, check) {
+    fn rank<F: Fs>(&mut self, logs: &mut Logs<F>, key: PartitionKey, check: &mut Check) {
+        if let Some(time) = self.oldest_time(logs, key, check) {
             check.oldest.push(Reverse((time, key)));
         }
     }
 
     /// The last append to a partition's first segment, if the check may delete that.
-    fn oldest_time(&mut self, key: PartitionKey, check: &Check) -> Option<i64> {
-        if self.is_exempt(self.topic_of(key)?) {
+    fn oldest_time<F: Fs>(
+        &mut self,
+        logs: &mut Logs<F>,
+        key: PartitionKey,
+        check: &Check,
+    ) -> Option<i64> {
+        if self.is_exempt(logs, logs.topic_of(key)?) {
             return None;
         }
-        let log = &mut self.partitions.get_mut(key)?.log;
+        let log = &mut logs.partitions.get_mut(key)?.log;
         if log.segment_count() == 1 && !check.deletes_active {
             return None;
         }
         match log.oldest_deletable() {
             Ok(facts) => Some(facts?.arrival_ms()),
             Err(error) => {
-                let (topic, number) = self.place(key);
+                let (topic, number) = logs.place(key);
                 log::error!("retention fails on topic={topic} partition={number}: {error}");
                 None
             }
@@ -271,15 +291,18 @@ impl<F: Fs> Store<F> {
     }
 
     /// Leaves what was appended during this check to the next one, so that a check ends under any load.
-    fn is_over_total(&self, allowance: &mut Allowance) -> bool {
-        let changes = (self.topics.version(), self.stats.cleaner_slices);
-        if allowance.changes == changes && self.stats.retired_bytes < allowance.retired_bytes {
+    fn is_over_total<F: Fs>(&self, scope: &Scope<'_, F>, allowance: &mut Allowance) -> bool {
+        let changes = (scope.logs.topics.version(), scope.cleaner.metrics.slices);
+        if allowance.changes == changes && self.deleted.bytes < allowance.retired_bytes {
             return true;
         }
-        let checked = self.log_bytes().saturating_sub(self.unchecked_bytes());
-        let excess = checked.saturating_sub(self.settings.retention_total_bytes);
+        let checked = scope
+            .logs
+            .log_bytes()
+            .saturating_sub(self.unchecked_bytes(scope.logs));
+        let excess = checked.saturating_sub(scope.logs.settings.retention_total_bytes);
         // Only half, so that the last deletions follow an exact count.
-        let retired_bytes = self.stats.retired_bytes + excess / 2;
+        let retired_bytes = self.deleted.bytes + excess / 2;
         *allowance = Allowance {
             retired_bytes,
             changes,
@@ -287,19 +310,15 @@ impl<F: Fs> Store<F> {
         excess > 0
     }
 
-    fn unchecked_bytes(&self) -> u64 {
-        self.stats.traffic.bytes_in - self.retention.total.checked_bytes
+    fn unchecked_bytes<F: Fs>(&self, logs: &Logs<F>) -> u64 {
+        logs.traffic.bytes_in - self.total.checked_bytes
     }
 
-    fn check_bytes(&self) -> u64 {
-        CHECK_BYTES_MIN.max(self.settings.retention_total_bytes / CHECKS_PER_LIMIT)
-    }
-
-    fn usage(&self) -> Usage {
+    fn usage<F: Fs>(&self, logs: &Logs<F>) -> Usage {
         let mut usage = Usage::default();
-        for topic in self.topics.iter() {
-            let is_exempt = self.is_exempt(topic);
-            for log in self.logs_of(topic) {
+        for topic in logs.topics.iter() {
+            let is_exempt = self.is_exempt(logs, topic);
+            for log in logs.logs_of(topic) {
                 if is_exempt {
                     usage.exempt += log.bytes();
                 } else {
@@ -312,19 +331,39 @@ impl<F: Fs> Store<F> {
     }
 
     /// Whether few more appends would make the limit delete the segments of this arrival time.
-    pub(in crate::broker) fn is_near_total_limit(&self, arrival_ms: i64) -> bool {
-        let limit = self.settings.retention_total_bytes;
+    pub(in crate::broker) fn is_near_total_limit<F: Fs>(
+        &self,
+        logs: &Logs<F>,
+        arrival_ms: i64,
+    ) -> bool {
+        let limit = logs.settings.retention_total_bytes;
         if limit == 0 {
             return false;
         }
-        let deletable = self.topics.iter().filter(|topic| !self.is_exempt(topic));
-        let logs = deletable.flat_map(|topic| self.logs_of(topic));
-        let older: u64 = logs
+        let deletable = logs
+            .topics
+            .iter()
+            .filter(|topic| !self.is_exempt(logs, topic));
+        let deletable = deletable.flat_map(|topic| logs.logs_of(topic));
+        let older: u64 = deletable
             .map(|log| log.retention().bytes_arrived_before(arrival_ms))
             .sum();
-        is_near_limit(self.log_bytes().saturating_sub(older), limit)
+        is_near_limit(logs.log_bytes().saturating_sub(older), limit)
     }
 
+    /// An omitted policy exempts nothing: its topics need small segments by the time it ends.
+    pub(in crate::broker) fn is_exempt<F: Fs>(&self, logs: &Logs<F>, topic: &Topic) -> bool {
+        is_internal(&topic.name)
+            || self.total.spared.contains(&*topic.name)
+            || !logs.in_force(Some(&topic.overrides)).allows_deletion()
+    }
+}
+
+fn check_bytes<F: Fs>(logs: &Logs<F>) -> u64 {
+    CHECK_BYTES_MIN.max(logs.settings.retention_total_bytes / CHECKS_PER_LIMIT)
+}
+
+impl<F: Fs> Logs<F> {
     pub(super) fn is_total_nearly_full(&self) -> bool {
         let limit = self.settings.retention_total_bytes;
         limit > 0 && is_near_limit(self.log_bytes(), limit)
@@ -333,16 +372,5 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn exceeds_total(&self) -> bool {
         let limit = self.settings.retention_total_bytes;
         limit > 0 && self.log_bytes() > limit
-    }
-
-    /// An omitted policy exempts nothing: its topics need small segments by the time it ends.
-    pub(in crate::broker) fn is_exempt(&self, topic: &Topic) -> bool {
-        is_internal(&topic.name)
-            || self.retention.total.spared.contains(&*topic.name)
-            || !self.in_force(Some(&topic.overrides)).allows_deletion()
-    }
-
-    pub(in crate::broker) fn logs_of(&self, topic: &Topic) -> impl Iterator<Item = &Log<F>> {
-        topic.partitions.iter().filter_map(|&key| self.log(key))
     }
 }

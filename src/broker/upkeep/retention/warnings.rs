@@ -1,8 +1,8 @@
 //! Warnings about topics in which retention deletes much sooner or later than its settings suggest. They read only what is in memory.
 
 use crate::api::{Now, counted};
-use crate::broker::registry::{Topic, is_internal};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::{Topic, is_internal};
 use crate::fs::Fs;
 use crate::storage::Log;
 
@@ -12,7 +12,7 @@ const NAMED_TOPICS: usize = 5;
 /// Active segments that hold less than this in a topic are not worth a warning.
 const OVERRUN_BYTES_MIN: u64 = 4 << 20;
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     pub(in crate::broker) fn old_timestamps_warning(&self, now: Now) -> Option<String> {
         let warnings = [self.timestamps_of_1970(now), self.expired_on_arrival(now)];
         warnings

@@ -1,20 +1,48 @@
-//! How the store reacts when a log rolls, syncs, publishes or fails.
+//! What must follow when a log rolls, syncs, publishes or fails.
 //!
-//! Any operation that may do one of these runs through [`Store::with_log`] or [`Store::sync_log`], so its caller has no reaction to remember.
-//! Appends are the hot path, and come here only with an error: [`Store::fail_turn`].
+//! Any operation that may do one of these runs through [`Logs::with_log`] or [`Logs::sync_log`], so
+//! its caller has no reaction to remember. Appends are the hot path, and come here only with an
+//! error: [`Logs::fail_turn`]. A read gets its log from [`Logs::written`], and passes an error to
+//! [`Logs::explain_error`].
 //!
-//! A log that a full disk has failed or kept offline is reopened as soon as there is room. Other failures need a restart.
+//! A log that a full disk has failed or kept offline is reopened as soon as there is room
+//! (`write/reopen.rs`). Other failures need a restart.
 
 use std::time::Duration;
 
-use crate::api::{ErrorCode, Now, PartitionKey, RequestError};
-use crate::broker::store::Store;
+use super::partition::Partition;
+use crate::api::{PartitionKey, RequestError};
+use crate::broker::logs::Logs;
+use crate::broker::read::waiters::Waiters;
 use crate::broker::{errors, is_internal};
 use crate::fs::Fs;
-use crate::storage::{Error, FsyncPolicy, Log, Until};
+use crate::storage::{Error, Log, Until};
 
 /// Interval between tries while the disk is full.
-pub(super) const RETRY: Duration = Duration::from_secs(1);
+pub(in crate::broker) const RETRY: Duration = Duration::from_secs(1);
+
+/// The shortest time between two writes of the file `recovery-point`.
+pub(in crate::broker) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The delay before a sealed segment is synced, if its roll did not sync it. By then the kernel has
+/// written most of it, so the sync is quick.
+const SEALED_SYNC_DELAY: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(in crate::broker) struct ReadError {
+    pub(in crate::broker) error: RequestError,
+    /// Whether it ends once a file descriptor is free or a transaction index is rebuilt.
+    pub(in crate::broker) is_transient: bool,
+}
+
+impl From<RequestError> for ReadError {
+    fn from(error: RequestError) -> Self {
+        Self {
+            error,
+            is_transient: false,
+        }
+    }
+}
 
 /// The state of a log before an operation.
 #[derive(Debug, Clone, Copy)]
@@ -38,30 +66,33 @@ impl Before {
     }
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// Runs an operation on a log, and reacts to what it changed. Returns `None` if the partition is gone.
     pub(in crate::broker) fn with_log<T>(
         &mut self,
+        waiters: &mut Waiters,
         key: PartitionKey,
         mono: Duration,
         operation: impl FnOnce(&mut Log<F>) -> T,
     ) -> Option<T> {
-        self.run_and_react(key, mono, operation, |_| None)
+        self.run_and_react(waiters, key, mono, operation, |_| None)
     }
 
     /// [`Self::with_log`] for a sync that clients rely on: its error counts even if the log stays writable.
-    pub(super) fn sync_log(
+    pub(in crate::broker) fn sync_log(
         &mut self,
+        waiters: &mut Waiters,
         key: PartitionKey,
         mono: Duration,
         sync: impl FnOnce(&mut Log<F>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        self.run_and_react(key, mono, sync, |result| result.as_ref().err())
+        self.run_and_react(waiters, key, mono, sync, |result| result.as_ref().err())
             .unwrap_or(Ok(()))
     }
 
     fn run_and_react<T>(
         &mut self,
+        waiters: &mut Waiters,
         key: PartitionKey,
         mono: Duration,
         operation: impl FnOnce(&mut Log<F>) -> T,
@@ -82,7 +113,7 @@ impl<F: Fs> Store<F> {
             self.note_moved(key, mono);
         }
         if concerns_readers {
-            self.waiters.wake(key);
+            waiters.wake(key);
         }
         if let Some(error) = sync_error(&result) {
             self.fail_sync(key, error);
@@ -161,8 +192,8 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    /// If the log has found the disk full, has the next tick after a pause try whether there is room.
-    fn schedule_reopening(&mut self, key: PartitionKey) {
+    /// If the log has found the disk full, schedules the next check for room.
+    pub(in crate::broker) fn schedule_reopening(&mut self, key: PartitionKey) {
         let due = self.last_heard.saturating_add(RETRY);
         let is_later = self.durability.due.get(&key).is_none_or(|sync| sync > due);
         if is_later && self.log(key).is_some_and(Log::is_full) {
@@ -170,62 +201,102 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    /// Reopens the log of a partition that found the disk full, if there is room.
-    pub(super) fn reopen_log(&mut self, key: PartitionKey, now: Now) {
-        self.last_heard = self.last_heard.max(now.mono);
-        if self.cleaner.is_cleaning(key)
-            && let Some(found) = self.partitions.get(key)
-        {
-            self.abort_cleaning(found.topic, now.mono);
-        }
-        // Reopening truncates refused records, which a journal entry could bring back over newer ones.
-        let mut must_wait = !self.try_close_journal(now.mono);
+    /// Schedules a checkpoint, because the partition's durable end has moved.
+    pub(in crate::broker) fn note_moved(&mut self, key: PartitionKey, mono: Duration) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
-        let offline = partition.log.check_online().err();
-        // A backup relies on an offline partition not to change.
-        must_wait |= offline.is_some() && self.backup.paused_until().is_some();
-        if must_wait {
-            return self.schedule_reopening(key);
+        if !partition.is_moved {
+            partition.is_moved = true;
+            self.durability.moved.push(key);
         }
-        match partition.log.reopen(now.wall_ms) {
-            Ok(has_lost) => {
-                let (topic, number) = self.place(key);
-                log::info!("topic={topic} partition={number} accepts appends again");
-                if has_lost {
-                    let lost = RequestError::new(
-                        ErrorCode::Storage,
-                        format!(
-                            "records of {topic}/{number} that were not synced are lost: the disk was full"
-                        ),
-                    );
-                    log::error!("{lost}");
-                    self.durability.failed.get_or_insert(lost);
-                }
-                if let Some(error) = offline {
-                    self.bring_online(key, &errors::of_system(&error));
-                }
-                self.cleaner.release(key);
-                self.note_moved(key, now.mono);
-                self.waiters.wake(key);
-            }
-            Err(error) if error.is_disk_full() => self.schedule_reopening(key),
-            Err(_) => self.fail_sync(key, &Error::ReadOnly),
+        self.durability
+            .checkpoint_due
+            .get_or_insert(mono.saturating_add(CHECKPOINT_INTERVAL));
+    }
+
+    /// Schedules the sync that a log has left for later when it rolled.
+    pub(in crate::broker) fn schedule_background(&mut self, key: PartitionKey, mono: Duration) {
+        if self.log(key).is_some_and(Log::has_background)
+            && self.durability.sealed.get(&key).is_none()
+        {
+            let due = mono.saturating_add(SEALED_SYNC_DELAY);
+            self.durability.sealed.set(key, due);
         }
     }
 
-    /// Does for a log that was offline with `error` what startup has done for the others.
-    fn bring_online(&mut self, key: PartitionKey, error: &RequestError) {
-        self.join_leader_epoch(key);
-        // They have no position in it.
-        self.waiters.end_tails(key, error);
-        // The reload of the coordinators compares offsets, queues and transactions with the log, which may have lost its end.
+    /// The partition, with its write buffer written out, because lookups read the files.
+    #[inline]
+    pub(in crate::broker) fn written(
+        &mut self,
+        key: PartitionKey,
+    ) -> Result<&mut Partition<F>, RequestError> {
+        let is_ready = |found: &Partition<F>| found.unflushed.is_none() && !found.log.is_offline();
+        if !self.partitions.get(key).is_some_and(is_ready) {
+            self.write_for_reader(key)?;
+        }
+        self.partitions
+            .get_mut(key)
+            .ok_or_else(errors::topic_is_gone)
+    }
+
+    #[inline(never)]
+    fn write_for_reader(&mut self, key: PartitionKey) -> Result<(), RequestError> {
+        match self.partitions.get_mut(key) {
+            None => return Err(errors::topic_is_gone()),
+            Some(partition) if partition.log.is_offline() => {
+                return Err(crate::broker::errors::of_system(&partition.log.refusal()));
+            }
+            Some(partition) if partition.unflushed.is_some() => {
+                let (written, has_failed) = (partition.log.write(), partition.log.has_failed());
+                if let Err(error) = written {
+                    self.fail_turn(key, &error);
+                }
+                // A sync after a roll can fail the log without failing the append.
+                if has_failed {
+                    self.fail_sync(key, &Error::ReadOnly);
+                }
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    /// The response to an error of a log. Counts damage.
+    pub(in crate::broker) fn explain_error(
+        &mut self,
+        key: PartitionKey,
+        error: &Error,
+    ) -> RequestError {
+        self.read_error(key, error).error
+    }
+
+    /// As [`Self::explain_error`], for a reader that can try again.
+    pub(in crate::broker) fn read_error(&mut self, key: PartitionKey, error: &Error) -> ReadError {
+        if let Error::Corrupt(_) = error {
+            self.corrupt_records += 1;
+        }
+        // A broker that may not write does no background work.
+        let is_rebuilding =
+            !self.ownership.is_refused() && self.log(key).is_some_and(Log::is_rebuilding_txn_index);
+        let is_transient =
+            error.is_out_of_descriptors() || is_rebuilding && matches!(error, Error::Io { .. });
+        let heard = self.last_heard;
+        let must_tell = matches!(
+            error,
+            Error::Io {
+                operation: "read",
+                ..
+            }
+        ) && !is_transient
+            && (self.partitions.get_mut(key)).is_some_and(|found| found.warnings.is_due(heard));
         let (topic, number) = self.place(key);
-        let reason = format!("{topic}/{number} is coming online; try again");
-        let reason = RequestError::new(ErrorCode::Storage, reason);
-        let topic = topic.to_owned();
-        self.durability.fail_state(&topic, reason);
-        self.durability.has_unstored_rewinds |= self.settings.fsync != FsyncPolicy::Always;
+        if must_tell {
+            log::error!("topic={topic} partition={number}: {error}");
+        }
+        ReadError {
+            error: errors::of_read(error, topic, number),
+            is_transient,
+        }
     }
 }

@@ -1,15 +1,18 @@
-//! The warning about a full disk. It previews only trims that would free space now, and those of
-//! unread records only if the records that every group has read free too little.
+//! The room on the disk, and the warning when it runs out. The warning previews only trims that
+//! would free space now, and those of unread records only if the records that every group has read
+//! free too little.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::time::Duration;
 
-use super::registry::{Topic, is_internal};
-use super::state_topics::is_state_topic;
-use super::store::Store;
-use super::warnings::format_bytes;
 use crate::api::{PartitionKey, counted};
 use crate::auth::shell_command;
+use crate::broker::configs::Config;
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::{Topic, is_internal};
+use crate::broker::state_topics::is_state_topic;
+use crate::broker::warnings::format_bytes;
 use crate::fs::Fs;
 use crate::ordered::SharedSort;
 use crate::storage::Log;
@@ -19,6 +22,9 @@ const LOW_SPACE_DIVISOR: u64 = 10;
 
 /// With this much left, even a large disk is not nearly full.
 const LOW_SPACE_BYTES_MAX: u64 = 20 << 30;
+
+/// With less room than this, the next batch may not fit: it is the default of `--max-batch-bytes`.
+pub(in crate::broker) const APPEND_ROOM_BYTES: u64 = 16 << 20;
 
 /// The number of topics that the warning names.
 const LARGEST_TOPICS: usize = 3;
@@ -39,29 +45,29 @@ const NO_ROOM_TO_TRIM: &str = "A trim needs 1 MiB of free space on this file sys
     the broker can free space only by the deletion of a whole topic";
 
 /// The lowest position of any group, for the partitions that groups read.
-pub(super) type ReadOffsets = HashMap<PartitionKey, i64>;
+pub(in crate::broker) type ReadOffsets = HashMap<PartitionKey, i64>;
 
 /// Whether a disk of `total` bytes is nearly full if appends have `room` left.
 pub(crate) fn is_low_space(room: u64, total: u64) -> bool {
     room < (total / LOW_SPACE_DIVISOR).min(LOW_SPACE_BYTES_MAX)
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// The free bytes above `--min-free-bytes`. An error is no sign of a full disk.
-    pub(super) fn disk_room(&self) -> u64 {
+    pub(in crate::broker) fn disk_room(&self) -> u64 {
         let free = self.data_dir.free_bytes().unwrap_or(u64::MAX);
         free.saturating_sub(self.settings.min_free_bytes)
     }
 
     /// The free and total bytes of the disk, if it is full or nearly full.
-    pub(super) fn low_space(&self) -> Option<(u64, u64)> {
+    pub(in crate::broker) fn low_space(&self) -> Option<(u64, u64)> {
         let total = self.fs.total_bytes(&self.settings.data_dir)?;
         let free = self.data_dir.free_bytes().ok()?;
         is_low_space(free.saturating_sub(self.settings.min_free_bytes), total)
             .then_some((free, total))
     }
 
-    pub(super) fn disk_space_warning(
+    pub(in crate::broker) fn disk_space_warning(
         &self,
         read_offsets: impl FnOnce() -> ReadOffsets,
     ) -> Option<String> {
@@ -201,5 +207,23 @@ impl<F: Fs> Store<F> {
             );
         }
         format!("Or give up records, read or not: {}", remedies.join("; "))
+    }
+
+    /// Whether the next batch may not fit on the disk.
+    pub(in crate::broker) fn lacks_append_room(&self) -> bool {
+        let needed = self
+            .settings
+            .min_free_bytes
+            .saturating_add(APPEND_ROOM_BYTES);
+        self.data_dir.free_bytes().is_ok_and(|free| free < needed)
+    }
+
+    /// `file.delete.delay.ms` of the partition's topic, or zero if appends need the space.
+    pub(in crate::broker) fn delete_delay(&self, key: PartitionKey) -> Duration {
+        if self.lacks_append_room() || self.low_space().is_some() {
+            return Duration::ZERO;
+        }
+        let overrides = self.topic_of(key).map(|topic| &topic.overrides);
+        self.in_force(overrides).time(Config::FileDeleteDelayMs)
     }
 }

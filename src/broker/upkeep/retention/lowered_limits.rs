@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::configs::{InForce, Lowered, keys};
-use super::registry::is_internal;
-use super::store::Store;
-use super::warnings::{format_bytes, value_in_words};
+use super::Retention;
 use crate::api::units::span;
 use crate::api::{Now, PartitionKey, counted};
+use crate::broker::configs::{InForce, Lowered, keys};
+use crate::broker::logs::Logs;
+use crate::broker::logs::registry::is_internal;
+use crate::broker::warnings::{format_bytes, value_in_words};
 use crate::fs::Fs;
 use crate::storage::cleanup::preview::Losses;
 use crate::storage::cleanup::retention::Reason;
@@ -78,54 +79,71 @@ impl Forecast {
     }
 }
 
-impl<F: Fs> Store<F> {
+impl Retention {
     /// Call it at startup, once the logs are open.
-    pub(super) fn announce_lowered_limits(&mut self, now: Now) {
-        self.forecast_lowered_limits(now);
+    pub(in crate::broker) fn announce_lowered_limits<F: Fs>(
+        &mut self,
+        logs: &mut Logs<F>,
+        now: Now,
+    ) {
+        self.forecast_lowered_limits(logs, now);
         if let Some(warning) = self.lowered_limits_warning(now) {
             log::warn!("{warning}");
         }
     }
 
     /// Repeats the forecast until the deletion begins, because a topic may get its own setting.
-    pub(super) fn forecast_lowered_limits(&mut self, now: Now) {
-        let state = &self.stored_settings.lowered;
+    pub(in crate::broker) fn forecast_lowered_limits<F: Fs>(
+        &mut self,
+        logs: &mut Logs<F>,
+        now: Now,
+    ) {
+        let state = &self.lowered;
         if state.limits.is_empty() || state.first_deletion.is_some() {
             return;
         }
         let (limits, at_ms) = (state.limits.clone(), state.horizon_ms.max(now.wall_ms));
         let mut forecast = Forecast::default();
-        for (topic, records) in self.kept_by_undoing([&[], &limits], at_ms) {
+        for (topic, records) in Self::kept_by_undoing(logs, [&[], &limits], at_ms) {
             forecast.records += records;
             forecast.topics.insert(topic);
         }
         if let Some(earlier) = limits.iter().find_map(Lowered::earlier_total) {
-            self.add_excess_bytes(earlier, &mut forecast);
+            self.add_excess_bytes(logs, earlier, &mut forecast);
         }
         let mut harmful = limits.clone();
         harmful.retain(|limit| match limit.name {
             TOTAL_BYTES => forecast.bytes > 0,
-            _ => forecast.records > 0 && self.deletes_records(*limit, &limits, at_ms),
+            _ => forecast.records > 0 && Self::deletes_records(logs, *limit, &limits, at_ms),
         });
-        let state = &mut self.stored_settings.lowered;
+        let state = &mut self.lowered;
         (state.limits, state.forecast) = (harmful, forecast);
     }
 
     /// Whether one of the lowered `limits` deletes records, either alone or beside the others.
-    fn deletes_records(&mut self, limit: Lowered, limits: &[Lowered], at_ms: i64) -> bool {
+    fn deletes_records<F: Fs>(
+        logs: &mut Logs<F>,
+        limit: Lowered,
+        limits: &[Lowered],
+        at_ms: i64,
+    ) -> bool {
         let mut others = limits.to_vec();
         others.retain(|it| it.name != limit.name);
-        !self.kept_by_undoing([&others, limits], at_ms).is_empty()
-            || !self.kept_by_undoing([&[], &[limit]], at_ms).is_empty()
+        !Self::kept_by_undoing(logs, [&others, limits], at_ms).is_empty()
+            || !Self::kept_by_undoing(logs, [&[], &[limit]], at_ms).is_empty()
     }
 
     /// The records of each topic that expire if only the first changes are undone, but not if the
     /// second ones are.
-    fn kept_by_undoing(&mut self, changes: [&[Lowered]; 2], at_ms: i64) -> Vec<(String, u64)> {
-        let current = self.in_force_for_deletion(None).broker;
+    fn kept_by_undoing<F: Fs>(
+        logs: &mut Logs<F>,
+        changes: [&[Lowered]; 2],
+        at_ms: i64,
+    ) -> Vec<(String, u64)> {
+        let current = logs.in_force_for_deletion(None).broker;
         let defaults = changes.map(|undone| current.clone().before(undone));
         let mut affected = Vec::new();
-        for topic in self.topics.iter().filter(|it| !is_internal(&it.name)) {
+        for topic in logs.topics.iter().filter(|it| !is_internal(&it.name)) {
             let [first, second] = defaults.each_ref().map(|broker| InForce {
                 broker,
                 topic: Some(&topic.overrides),
@@ -137,7 +155,7 @@ impl<F: Fs> Store<F> {
         }
         let mut kept = Vec::new();
         for (name, keys, settings) in affected {
-            let [first, second] = settings.map(|it| self.expired_records(&keys, it, at_ms));
+            let [first, second] = settings.map(|it| Self::expired_records(logs, &keys, it, at_ms));
             if first > second {
                 kept.push((name, first - second));
             }
@@ -145,10 +163,15 @@ impl<F: Fs> Store<F> {
         kept
     }
 
-    fn expired_records(&mut self, keys: &[PartitionKey], settings: LogSettings, at_ms: i64) -> u64 {
+    fn expired_records<F: Fs>(
+        logs: &mut Logs<F>,
+        keys: &[PartitionKey],
+        settings: LogSettings,
+        at_ms: i64,
+    ) -> u64 {
         let mut losses = Losses::default();
         for &key in keys {
-            if let Some(partition) = self.partitions.get_mut(key)
+            if let Some(partition) = logs.partitions.get_mut(key)
                 && !partition.log.is_offline()
                 && let Err(error) = partition.log.preview(settings, at_ms, &mut losses)
             {
@@ -159,44 +182,45 @@ impl<F: Fs> Store<F> {
         losses.due + losses.delayed
     }
 
-    fn add_excess_bytes(&self, earlier_limit: u64, forecast: &mut Forecast) {
-        let spared = self.spared_topics();
+    fn add_excess_bytes<F: Fs>(&self, logs: &Logs<F>, earlier_limit: u64, forecast: &mut Forecast) {
+        let spared = logs.spared_topics();
         let (mut total, mut deletable, mut names) = (0, 0, Vec::new());
-        for topic in self.topics.iter() {
-            let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
+        for topic in logs.topics.iter() {
+            let bytes: u64 = logs.logs_of(topic).map(Log::bytes).sum();
             total += bytes;
-            if bytes > 0 && !self.is_exempt(topic) && !spared.contains(&*topic.name) {
+            if bytes > 0 && !self.is_exempt(logs, topic) && !spared.contains(&*topic.name) {
                 deletable += bytes;
                 names.push(topic.name.to_string());
             }
         }
         let excess = |limit: u64| u64::saturating_sub(total, limit).min(deletable);
         forecast.bytes =
-            excess(self.settings.retention_total_bytes).saturating_sub(excess(earlier_limit));
+            excess(logs.settings.retention_total_bytes).saturating_sub(excess(earlier_limit));
         if forecast.bytes > 0 {
             forecast.topics.extend(names);
         }
     }
 
     /// Call it for each segment that retention deletes.
-    pub(super) fn note_deletion_under_lowered_limits(
+    pub(super) fn note_deletion_under_lowered_limits<F: Fs>(
         &mut self,
+        logs: &Logs<F>,
         key: PartitionKey,
         reason: Reason,
         now: Now,
     ) {
-        let topics = &self.stored_settings.lowered.forecast.topics;
-        let is_affected = self
+        let topics = &self.lowered.forecast.topics;
+        let is_affected = logs
             .topic_of(key)
             .is_some_and(|it| topics.contains(&*it.name));
         if is_affected && reason != Reason::LogStart {
-            let state = &mut self.stored_settings.lowered;
+            let state = &mut self.lowered;
             state.first_deletion.get_or_insert(now.mono);
         }
     }
 
-    pub(super) fn lowered_limits_warning(&self, now: Now) -> Option<String> {
-        let state = &self.stored_settings.lowered;
+    pub(in crate::broker) fn lowered_limits_warning(&self, now: Now) -> Option<String> {
+        let state = &self.lowered;
         let elapsed = state.first_deletion.map(|at| now.mono.saturating_sub(at));
         if state.limits.is_empty() || elapsed > Some(AFTERMATH) {
             return None;

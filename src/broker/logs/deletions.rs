@@ -15,21 +15,15 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use crate::broker::store::Store;
-use crate::clock::Clock;
+use super::DISK_POLL;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::Log;
 use crate::storage::data_dir::{BIG_BYTES, Deletion, shortened};
 
-use super::{BUSY_TIME, DISK_POLL};
-
 /// Bytes that one slice frees: a millisecond of a processor that clients may want, more where the file system must wait for pages that are being
 /// written.
 pub(in crate::broker) const SLICE_BYTES: u64 = 2 * BIG_BYTES;
-
-/// The rest after a slice, while clients are there, as a multiple of the slice's time.
-const RESTS: u32 = 4;
 
 /// Handles held at most: descriptors that clients do not have.
 const FILES_MAX: usize = 256;
@@ -382,24 +376,6 @@ impl<F: Fs> Deletions<F> {
                 self.owners.remove(path.as_os_str());
                 self.remove(fs, path, &doomed.lent);
             }
-        }
-    }
-}
-
-impl<F: Fs> Store<F> {
-    /// A slice of the removal of big files, if one is due, and a rest behind it while clients are there.
-    pub(in crate::broker) fn deletion_slice(&mut self, clock: &dyn Clock) {
-        let started = clock.now().mono;
-        let due = self.removals.files.next_deadline();
-        if due.is_none_or(|due| due > started) {
-            return;
-        }
-        let beside = self.removals.files.work(&self.fs, started);
-        let now = clock.now().mono;
-        if now.saturating_sub(self.last_heard) < BUSY_TIME && !self.is_retention_behind() {
-            let took = now.saturating_sub(started).max(beside.unwrap_or_default());
-            let rest = took.saturating_mul(RESTS);
-            self.removals.files.rest(now.saturating_add(rest));
         }
     }
 }

@@ -15,7 +15,7 @@ const RUN_BYTES: u64 = 64 * 1024;
 
 /// The partition that records without a key stick to.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Sticky {
+pub(in crate::broker) struct Sticky {
     partition: u32,
     records: u64,
     bytes: u64,
@@ -25,7 +25,7 @@ pub(super) struct Sticky {
 impl Sticky {
     /// The partition for what comes now in that turn of the loop: the same as before, or another of `partitions` once the run was long
     /// enough. It changes only between turns, and passes over those that `is_open` refuses.
-    pub(super) fn choose(
+    pub(in crate::broker) fn choose(
         &mut self,
         turn: u64,
         partitions: u32,
@@ -45,7 +45,7 @@ impl Sticky {
     }
 
     /// Counts what went to the partition last chosen.
-    pub(super) fn count(&mut self, records: u64, bytes: u64) {
+    pub(in crate::broker) fn count(&mut self, records: u64, bytes: u64) {
         self.records += records;
         self.bytes += bytes;
     }
@@ -54,7 +54,7 @@ impl Sticky {
 /// Counts the records that follow another into the sticky partition, without being routed. They
 /// are charged as single requests, because the end of the turn decides where the partition changes.
 #[inline]
-pub(super) fn count_following<'p>(
+pub(in crate::broker) fn count_following<'p>(
     records: impl Iterator<Item = PlainRecord<'p>>,
     mut sticky: Option<&mut Sticky>,
 ) -> impl Iterator<Item = PlainRecord<'p>> {

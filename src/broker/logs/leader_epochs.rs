@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use crate::api::{PartitionKey, RequestError, Target};
-use crate::broker::partition::Partition;
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
+use crate::broker::logs::partition::Partition;
 use crate::fs::{Fs, may_be_transient};
 use crate::storage::Error;
 use crate::storage::data_dir::{EpochHistory, LEADER_EPOCHS, LeaderEpochs};
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// Begins a new epoch at the end of every open log, with one write for all. Call it before the first append.
     ///
     /// # Errors
     /// The stored epochs may be intact, but cannot be read now.
-    pub(super) fn begin_leader_epoch(&mut self, now_ms: i64) -> Result<(), Error> {
+    pub(in crate::broker) fn begin_leader_epoch(&mut self, now_ms: i64) -> Result<(), Error> {
         let root = &self.settings.data_dir;
         let path = root.join(LEADER_EPOCHS);
         let mut stored = match LeaderEpochs::read(&self.fs, root) {
@@ -72,7 +72,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Begins the current epoch in a log that was offline at startup.
-    pub(super) fn join_leader_epoch(&mut self, key: PartitionKey) {
+    pub(in crate::broker) fn join_leader_epoch(&mut self, key: PartitionKey) {
         if let Some(Partition {
             log, topic, number, ..
         }) = self.partitions.get_mut(key)
@@ -87,19 +87,23 @@ impl<F: Fs> Store<F> {
     }
 
     /// The leader epoch of all partitions.
-    pub(super) fn leader_epoch(&self) -> i32 {
+    pub(in crate::broker) fn leader_epoch(&self) -> i32 {
         self.context.checkpoints.leader_epoch()
     }
 
     /// The epoch in which `offset` was or will be assigned.
-    pub(super) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, RequestError> {
+    pub(in crate::broker) fn epoch_at(
+        &self,
+        target: Target<'_>,
+        offset: i64,
+    ) -> Result<i32, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let partition = self.partitions.get(key);
         Ok(partition.map_or(-1, |partition| partition.log.epochs.epoch_at(offset)))
     }
 
     /// See [`EpochHistory::end_of`]. Fails for an offline partition.
-    pub(super) fn end_of_epoch(
+    pub(in crate::broker) fn end_of_epoch(
         &mut self,
         target: Target<'_>,
         epoch: i32,

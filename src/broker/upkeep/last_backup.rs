@@ -1,7 +1,7 @@
 //! Reports the results that backups have left in the data directory.
 
-use super::store::Store;
 use crate::api::Now;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::data_dir::last_backup::{
     EmptyStart, Kind, LastBackup, RESTART_GRACE_MS, STARTED_EMPTY,
@@ -9,19 +9,19 @@ use crate::storage::data_dir::last_backup::{
 
 const EMPTY_START_WARNING_MS: i64 = 24 * 3_600_000;
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     fn last_backup(&self, kind: Kind) -> LastBackup {
         LastBackup::read(&self.fs, &self.settings.data_dir, kind)
     }
 
     /// The time of the last good backup of any kind; 0 if there was none.
-    pub(super) fn last_backup_ms(&self) -> u64 {
+    pub(in crate::broker) fn last_backup_ms(&self) -> u64 {
         let times = Kind::ALL.map(|kind| self.last_backup(kind).good_ms);
         times.into_iter().flatten().fold(0, i64::max).unsigned_abs()
     }
 
     /// The time of the continuous backup's last point, unless it has stopped or fallen behind.
-    pub(super) fn running_backup_ms(&self, now: Now) -> Option<i64> {
+    pub(in crate::broker) fn running_backup_ms(&self, now: Now) -> Option<i64> {
         let last = self.last_backup(Kind::Continuous);
         let (good_ms, mut due_ms) = last.good_ms.zip(last.due_ms)?;
         if last.problem.is_some() {
@@ -31,7 +31,7 @@ impl<F: Fs> Store<F> {
         (now.wall_ms <= due_ms).then_some(good_ms)
     }
 
-    pub(super) fn backup_warning(&self, now: Now) -> Option<String> {
+    pub(in crate::broker) fn backup_warning(&self, now: Now) -> Option<String> {
         let describe = |kind: Kind| {
             let last = self.last_backup(kind);
             let is_first =
@@ -53,7 +53,7 @@ impl<F: Fs> Store<F> {
         (!problems.is_empty()).then(|| problems.join("; ").replace(char::is_control, " "))
     }
 
-    pub(super) fn empty_start_warning(&self, now: Now) -> Option<String> {
+    pub(in crate::broker) fn empty_start_warning(&self, now: Now) -> Option<String> {
         let start = EmptyStart::read(&self.fs, &self.settings.data_dir)?;
         (now.wall_ms.saturating_sub(start.time_ms) < EMPTY_START_WARNING_MS).then(|| {
             format!(

@@ -14,16 +14,16 @@ use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::storage::{Availability, Log, Until};
 
-use super::registry::TopicId;
+use crate::broker::logs::registry::TopicId;
 
 /// One partition's appends since the last flush.
 #[derive(Debug)]
-pub(super) struct Unflushed {
+pub(in crate::broker) struct Unflushed {
     /// Includes those of failed appends.
     offsets: Range<i64>,
     bytes_before: u64,
     /// Whether the first came from a bulk connection.
-    pub(super) is_bulk: bool,
+    pub(in crate::broker) is_bulk: bool,
     failure: Option<Failure>,
 }
 
@@ -36,14 +36,18 @@ struct Failure {
 
 impl Unflushed {
     /// Refuses the appends from `good_below` on, and returns the error that they get.
-    pub(super) fn fail(&mut self, good_below: i64, error: RequestError) -> &RequestError {
+    pub(in crate::broker) fn fail(
+        &mut self,
+        good_below: i64,
+        error: RequestError,
+    ) -> &RequestError {
         let failure = self.failure.get_or_insert(Failure { good_below, error });
         failure.good_below = failure.good_below.min(good_below);
         &failure.error
     }
 
     /// Refuses the appends that a failed sync has left above the durable offset.
-    pub(super) fn fail_sync(&mut self, durable: i64, error: RequestError) {
+    pub(in crate::broker) fn fail_sync(&mut self, durable: i64, error: RequestError) {
         // A retried batch may lie below these offsets, and not be durable either.
         if self.failure.is_some() || !self.offsets.is_empty() || durable < self.offsets.start {
             self.fail(durable, error);
@@ -53,24 +57,24 @@ impl Unflushed {
 
 /// A partition that is open.
 #[derive(Debug)]
-pub(super) struct Partition<F: Fs> {
-    pub(super) log: Log<F>,
-    pub(super) topic: TopicId,
+pub(in crate::broker) struct Partition<F: Fs> {
+    pub(in crate::broker) log: Log<F>,
+    pub(in crate::broker) topic: TopicId,
     /// Its number in the topic.
-    pub(super) number: u32,
-    pub(super) traffic: Traffic,
+    pub(in crate::broker) number: u32,
+    pub(in crate::broker) traffic: Traffic,
     /// What was appended since the last flush.
-    pub(super) unflushed: Option<Unflushed>,
+    pub(in crate::broker) unflushed: Option<Unflushed>,
     /// Of write failures.
-    pub(super) warnings: Warnings,
+    pub(in crate::broker) warnings: Warnings,
     /// Whether its durable end moved since the last checkpoint: it is then on that list.
-    pub(super) is_moved: bool,
+    pub(in crate::broker) is_moved: bool,
     /// Whether a sync of the data directory's file system is one of this partition, once that was asked.
     is_synced_with_all: Option<bool>,
 }
 
 impl<F: Fs> Partition<F> {
-    pub(super) fn new(log: Log<F>, topic: TopicId, number: u32) -> Self {
+    pub(in crate::broker) fn new(log: Log<F>, topic: TopicId, number: u32) -> Self {
         Self {
             log,
             topic,
@@ -85,14 +89,14 @@ impl<F: Fs> Partition<F> {
 
     /// Whether a sync of the data directory's file system makes it durable. Its directory may be a link to another disk, and not every file
     /// system does what that call promises.
-    pub(super) fn is_synced_with_all(&mut self, fs: &F, data_dir: &Path) -> bool {
+    pub(in crate::broker) fn is_synced_with_all(&mut self, fs: &F, data_dir: &Path) -> bool {
         *self
             .is_synced_with_all
             .get_or_insert_with(|| fs.is_synced_with(self.log.dir(), data_dir).unwrap_or(false))
     }
 
     /// Records the state of the log before the first append of a flush.
-    pub(super) fn begin_appends(&mut self, is_bulk: bool) {
+    pub(in crate::broker) fn begin_appends(&mut self, is_bulk: bool) {
         let (start, bytes_before) = (self.log.log_end_offset(), self.log.bytes());
         // For its part of the flush. The first write also allocates blocks for the log and both indexes.
         crate::work::charge(if bytes_before == 0 { 4 } else { 1 } * crate::work::FILE);
@@ -105,12 +109,12 @@ impl<F: Fs> Partition<F> {
     }
 
     /// The error that every append gets until the next flush.
-    pub(super) fn append_error(&self) -> Option<&RequestError> {
+    pub(in crate::broker) fn append_error(&self) -> Option<&RequestError> {
         Some(&self.unflushed.as_ref()?.failure.as_ref()?.error)
     }
 
     /// Whether the partitioner may choose it. A full disk is no reason to avoid it, because the other partitions share that disk.
-    pub(super) fn takes_keyless_records(&self) -> bool {
+    pub(in crate::broker) fn takes_keyless_records(&self) -> bool {
         match self.log.availability() {
             Availability::Writable
             | Availability::Failed {
@@ -122,14 +126,14 @@ impl<F: Fs> Partition<F> {
     }
 
     /// Extends the unflushed appends to the offset `end`.
-    pub(super) fn note_appended(&mut self, end: i64) {
+    pub(in crate::broker) fn note_appended(&mut self, end: i64) {
         if let Some(unflushed) = &mut self.unflushed {
             unflushed.offsets.end = unflushed.offsets.end.max(end);
         }
     }
 
     /// Ends the unflushed appends. Unless one failed, all offsets below `end` are acknowledged.
-    pub(super) fn take_verdict(&mut self, end: i64) -> Verdict {
+    pub(in crate::broker) fn take_verdict(&mut self, end: i64) -> Verdict {
         let failure = self.unflushed.take().and_then(|appends| appends.failure);
         Verdict {
             good_below: failure.as_ref().map_or(end, |failure| failure.good_below),
@@ -138,7 +142,11 @@ impl<F: Fs> Partition<F> {
     }
 
     /// Ends the appends after their flush, and adds them to the broker's totals.
-    pub(super) fn end_flush(&mut self, total: &mut Traffic, errors: &mut u64) -> Verdict {
+    pub(in crate::broker) fn end_flush(
+        &mut self,
+        total: &mut Traffic,
+        errors: &mut u64,
+    ) -> Verdict {
         if let Some(unflushed) = &self.unflushed {
             let Range { start, end } = unflushed.offsets;
             let failure = unflushed.failure.as_ref();
@@ -152,7 +160,7 @@ impl<F: Fs> Partition<F> {
     }
 
     /// Its line of DESCRIBE.
-    pub(super) fn info(&self) -> PartitionInfo {
+    pub(in crate::broker) fn info(&self) -> PartitionInfo {
         PartitionInfo {
             partition: self.number,
             earliest: self.log.log_start_offset(),
@@ -164,7 +172,7 @@ impl<F: Fs> Partition<F> {
     }
 
     /// How it is.
-    pub(super) fn health(&self) -> PartitionHealth {
+    pub(in crate::broker) fn health(&self) -> PartitionHealth {
         match self.log.availability() {
             Availability::ReadOnlyDisk | Availability::Failed { .. } => PartitionHealth::ReadOnly,
             _ if self.log.is_damaged() || self.log.has_damaged_metadata() => {
@@ -177,7 +185,7 @@ impl<F: Fs> Partition<F> {
 
 /// All partitions, by key, and the verdicts of this turn.
 #[derive(Debug)]
-pub(super) struct Partitions<F: Fs> {
+pub(in crate::broker) struct Partitions<F: Fs> {
     slots: Vec<Option<Partition<F>>>,
     verdicts: Vec<Verdict>,
     /// Keys to be given anew.
@@ -190,7 +198,7 @@ pub(super) struct Partitions<F: Fs> {
 }
 
 impl<F: Fs> Partitions<F> {
-    pub(super) fn new() -> Self {
+    pub(in crate::broker) fn new() -> Self {
         Self {
             slots: Vec::new(),
             verdicts: Vec::new(),
@@ -202,33 +210,33 @@ impl<F: Fs> Partitions<F> {
     }
 
     /// How many there are.
-    pub(super) fn len(&self) -> u32 {
+    pub(in crate::broker) fn len(&self) -> u32 {
         self.len
     }
 
-    pub(super) fn get(&self, key: PartitionKey) -> Option<&Partition<F>> {
+    pub(in crate::broker) fn get(&self, key: PartitionKey) -> Option<&Partition<F>> {
         self.slots.get(index(key))?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, key: PartitionKey) -> Option<&mut Partition<F>> {
+    pub(in crate::broker) fn get_mut(&mut self, key: PartitionKey) -> Option<&mut Partition<F>> {
         self.slots.get_mut(index(key))?.as_mut()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Partition<F>> {
+    pub(in crate::broker) fn iter(&self) -> impl Iterator<Item = &Partition<F>> {
         self.slots.iter().flatten()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition<F>> {
+    pub(in crate::broker) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition<F>> {
         self.slots.iter_mut().flatten()
     }
 
     /// The keys of all that are there.
-    pub(super) fn keys(&self) -> Vec<PartitionKey> {
+    pub(in crate::broker) fn keys(&self) -> Vec<PartitionKey> {
         self.keys_of(|_| true).into()
     }
 
     /// The keys of those that are wanted.
-    pub(super) fn keys_of(
+    pub(in crate::broker) fn keys_of(
         &self,
         is_wanted: impl Fn(&Partition<F>) -> bool,
     ) -> VecDeque<PartitionKey> {
@@ -239,7 +247,7 @@ impl<F: Fs> Partitions<F> {
             .collect()
     }
 
-    pub(super) fn insert(&mut self, partition: Partition<F>) -> PartitionKey {
+    pub(in crate::broker) fn insert(&mut self, partition: Partition<F>) -> PartitionKey {
         self.len += 1;
         let key = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
@@ -253,25 +261,25 @@ impl<F: Fs> Partitions<F> {
     }
 
     /// Takes a partition out; its key stays taken until [`Partitions::end_turn`].
-    pub(super) fn remove(&mut self, key: PartitionKey) -> Option<Partition<F>> {
+    pub(in crate::broker) fn remove(&mut self, key: PartitionKey) -> Option<Partition<F>> {
         let partition = self.slots.get_mut(index(key))?.take()?;
         self.len -= 1;
         self.freed.push(key);
         Some(partition)
     }
 
-    pub(super) fn decide(&mut self, key: PartitionKey, verdict: Verdict) {
+    pub(in crate::broker) fn decide(&mut self, key: PartitionKey, verdict: Verdict) {
         if let Some(slot) = self.verdicts.get_mut(index(key)) {
             *slot = verdict;
         }
     }
 
-    pub(super) fn verdict(&self, key: PartitionKey) -> &Verdict {
+    pub(in crate::broker) fn verdict(&self, key: PartitionKey) -> &Verdict {
         self.verdicts.get(index(key)).unwrap_or(&self.undecided)
     }
 
     /// Frees the keys of partitions that are gone. Verdicts stay until the next flush of their partition replaces them.
-    pub(super) fn end_turn(&mut self) {
+    pub(in crate::broker) fn end_turn(&mut self) {
         for key in self.freed.drain(..) {
             if let Some(verdict) = self.verdicts.get_mut(index(key)) {
                 *verdict = undecided();

@@ -3,24 +3,24 @@
 
 use std::time::Duration;
 
-use super::store::Store;
-use super::warnings::format_bytes;
+use crate::broker::logs::Logs;
+use crate::broker::warnings::format_bytes;
 use crate::fs::Fs;
 
 /// The advised limit, in percent of the room. Under load, the logs reach 1.5 times the limit, and
 /// indexes and the journal need space too.
 const ADVISED_PERCENT: u64 = 60;
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// Call it at startup, once the logs are open.
-    pub(super) fn announce_oversized_total(&self) {
+    pub(in crate::broker) fn announce_oversized_total(&self) {
         if let Some((used, room)) = self.room_below_total() {
             log::warn!("{}", self.describe_oversized_total(used, room));
         }
     }
 
     /// A generous limit is harmless while most of the room is free.
-    pub(super) fn oversized_total_warning(&self) -> Option<String> {
+    pub(in crate::broker) fn oversized_total_warning(&self) -> Option<String> {
         let (used, room) = self.room_below_total()?;
         (used >= room / 2).then(|| self.describe_oversized_total(used, room))
     }

@@ -5,14 +5,14 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::api::{ErrorCode, PartitionKey, RequestError, Target, counted, quoted};
-use crate::broker::store::Store;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
 
-use super::configs::{InForce, Overrides, SchemaRules};
-use super::errors;
-use super::partitioner::Sticky;
-use super::usage::Usage;
+use crate::broker::configs::{InForce, Overrides, SchemaRules};
+use crate::broker::errors;
+use crate::broker::logs::partitioner::Sticky;
+use crate::broker::usage::Usage;
 
 /// The longest name.
 const NAME_BYTES_MAX: usize = 249;
@@ -22,47 +22,47 @@ const DELETED_NAMES_MAX: usize = 64;
 
 /// A topic, as its partitions know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct TopicId(pub(super) usize);
+pub(in crate::broker) struct TopicId(pub(in crate::broker) usize);
 
 /// A topic.
 #[derive(Debug)]
-pub(super) struct Topic {
-    pub(super) name: Box<str>,
+pub(in crate::broker) struct Topic {
+    pub(in crate::broker) name: Box<str>,
     /// Tells it from an earlier topic of that name.
-    pub(super) uuid: TopicUuid,
+    pub(in crate::broker) uuid: TopicUuid,
     /// Whether its file has the id of another topic, and not `uuid`.
-    pub(super) has_duplicate_id: bool,
+    pub(in crate::broker) has_duplicate_id: bool,
     /// Changed only by [`Topics::set_overrides`].
-    pub(super) overrides: Overrides,
+    pub(in crate::broker) overrides: Overrides,
     /// Derived from `overrides`.
-    pub(super) schema_rules: Option<SchemaRules>,
+    pub(in crate::broker) schema_rules: Option<SchemaRules>,
     /// Keys of its partitions, by number.
-    pub(super) partitions: Vec<PartitionKey>,
-    pub(super) sticky: Sticky,
-    pub(super) usage: Usage,
-    pub(super) flush: FlushRule,
+    pub(in crate::broker) partitions: Vec<PartitionKey>,
+    pub(in crate::broker) sticky: Sticky,
+    pub(in crate::broker) usage: Usage,
+    pub(in crate::broker) flush: FlushRule,
     /// A deletion or a change failed in a way that may have left the topic's file otherwise: nothing is taken until the file is as it was.
-    pub(super) is_doubtful: bool,
+    pub(in crate::broker) is_doubtful: bool,
 }
 
 impl Topic {
-    pub(super) fn partition_count(&self) -> u32 {
+    pub(in crate::broker) fn partition_count(&self) -> u32 {
         u32::try_from(self.partitions.len()).unwrap_or(u32::MAX)
     }
 }
 
 /// `flush.messages` and `flush.ms`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct FlushRule {
+pub(in crate::broker) struct FlushRule {
     /// So many unsynced records force a sync.
-    pub(super) messages: i64,
+    pub(in crate::broker) messages: i64,
     /// A first unsynced record so old forces a sync; `None` for never.
-    pub(super) after: Option<Duration>,
+    pub(in crate::broker) after: Option<Duration>,
 }
 
 impl FlushRule {
-    pub(super) fn new(in_force: InForce<'_>) -> Self {
-        use super::configs::Config::{FlushMessages, FlushMs};
+    pub(in crate::broker) fn new(in_force: InForce<'_>) -> Self {
+        use crate::broker::configs::Config::{FlushMessages, FlushMs};
         let ms = in_force.value(FlushMs);
         let after = (ms < i64::MAX).then(|| Duration::from_millis(ms.unsigned_abs()));
         Self {
@@ -74,7 +74,7 @@ impl FlushRule {
 
 /// All topics.
 #[derive(Debug, Default)]
-pub(super) struct Topics {
+pub(in crate::broker) struct Topics {
     by_name: BTreeMap<Box<[u8]>, TopicId>,
     by_uuid: BTreeMap<TopicUuid, TopicId>,
     slots: slab::Slab<Topic>,
@@ -91,63 +91,63 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::broker) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    pub(super) fn get(&self, id: TopicId) -> Option<&Topic> {
+    pub(in crate::broker) fn get(&self, id: TopicId) -> Option<&Topic> {
         self.slots.get(id.0)
     }
 
-    pub(super) fn get_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
+    pub(in crate::broker) fn get_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
         self.slots.get_mut(id.0)
     }
 
-    pub(super) fn find(&self, name: &[u8]) -> Option<TopicId> {
+    pub(in crate::broker) fn find(&self, name: &[u8]) -> Option<TopicId> {
         self.by_name.get(name).copied()
     }
 
-    pub(super) fn named(&self, name: &[u8]) -> Option<&Topic> {
+    pub(in crate::broker) fn named(&self, name: &[u8]) -> Option<&Topic> {
         self.get(self.find(name)?)
     }
 
-    pub(super) fn find_uuid(&self, uuid: TopicUuid) -> Option<&Topic> {
+    pub(in crate::broker) fn find_uuid(&self, uuid: TopicUuid) -> Option<&Topic> {
         self.get(*self.by_uuid.get(&uuid)?)
     }
 
     /// The topic last appended to, where that is its name.
     #[inline]
-    pub(super) fn last_named(&self, name: &[u8]) -> Option<TopicId> {
+    pub(in crate::broker) fn last_named(&self, name: &[u8]) -> Option<TopicId> {
         let last = self.last?;
         let topic = self.get(last)?;
         (topic.name.as_bytes() == name).then_some(last)
     }
 
-    pub(super) fn version(&self) -> u64 {
+    pub(in crate::broker) fn version(&self) -> u64 {
         self.version
     }
 
-    pub(super) fn raise_version(&mut self) {
+    pub(in crate::broker) fn raise_version(&mut self) {
         self.version += 1;
     }
 
-    pub(super) fn set_last(&mut self, id: TopicId) {
+    pub(in crate::broker) fn set_last(&mut self, id: TopicId) {
         self.last = Some(id);
     }
 
     /// Those whose file may say that they are deleted.
-    pub(super) fn doubtful(&self) -> Vec<TopicId> {
+    pub(in crate::broker) fn doubtful(&self) -> Vec<TopicId> {
         let doubtful = self.slots.iter().filter(|(_, topic)| topic.is_doubtful);
         doubtful.map(|(id, _)| TopicId(id)).collect()
     }
 
     /// In the order of their names.
-    pub(super) fn ids(&self) -> impl Iterator<Item = TopicId> {
+    pub(in crate::broker) fn ids(&self) -> impl Iterator<Item = TopicId> {
         self.by_name.values().copied()
     }
 
     /// The partitions of all topics that are wanted.
-    pub(super) fn keys(&self, is_wanted: impl Fn(&Topic) -> bool) -> Vec<PartitionKey> {
+    pub(in crate::broker) fn keys(&self, is_wanted: impl Fn(&Topic) -> bool) -> Vec<PartitionKey> {
         let topics = self.iter().filter(|topic| is_wanted(topic));
         topics
             .flat_map(|topic| topic.partitions.iter().copied())
@@ -155,27 +155,27 @@ impl Topics {
     }
 
     /// In the order of their names.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Topic> {
+    pub(in crate::broker) fn iter(&self) -> impl Iterator<Item = &Topic> {
         self.by_name.values().filter_map(|&id| self.get(id))
     }
 
     /// Those from that name on, in the order of their names.
-    pub(super) fn from(&self, name: &[u8]) -> impl Iterator<Item = &Topic> {
+    pub(in crate::broker) fn from(&self, name: &[u8]) -> impl Iterator<Item = &Topic> {
         let from = (Bound::Included(name), Bound::Unbounded);
         let topics = self.by_name.range::<[u8], _>(from);
         topics.filter_map(|(_, &id)| self.get(id))
     }
 
-    pub(super) fn text_bytes(&self) -> usize {
+    pub(in crate::broker) fn text_bytes(&self) -> usize {
         self.text_bytes
     }
 
     #[inline]
-    pub(super) fn has_schema_rules(&self) -> bool {
+    pub(in crate::broker) fn has_schema_rules(&self) -> bool {
         self.validating > 0
     }
 
-    pub(super) fn set_overrides(
+    pub(in crate::broker) fn set_overrides(
         &mut self,
         id: TopicId,
         overrides: Overrides,
@@ -189,7 +189,7 @@ impl Topics {
         Some(topic)
     }
 
-    pub(super) fn insert(&mut self, topic: Topic) -> TopicId {
+    pub(in crate::broker) fn insert(&mut self, topic: Topic) -> TopicId {
         let (name, uuid) = (topic.name.as_bytes().into(), topic.uuid);
         self.validating += usize::from(topic.schema_rules.is_some());
         self.text_bytes += topic.overrides.text_bytes();
@@ -200,11 +200,11 @@ impl Topics {
         id
     }
 
-    pub(super) fn was_deleted(&self, name: &str) -> bool {
+    pub(in crate::broker) fn was_deleted(&self, name: &str) -> bool {
         self.deleted_names.iter().any(|deleted| **deleted == *name)
     }
 
-    pub(super) fn remove(&mut self, id: TopicId) -> Option<Topic> {
+    pub(in crate::broker) fn remove(&mut self, id: TopicId) -> Option<Topic> {
         let topic = self.slots.try_remove(id.0)?;
         self.by_name.remove(topic.name.as_bytes());
         self.by_uuid.remove(&topic.uuid);
@@ -221,7 +221,7 @@ impl Topics {
 }
 
 /// The name, where a topic may have it.
-pub(super) fn check_name(name: &[u8]) -> Result<&str, RequestError> {
+pub(in crate::broker) fn check_name(name: &[u8]) -> Result<&str, RequestError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let words = match std::str::from_utf8(name) {
         _ if name.is_empty() => "is empty".to_owned(),
@@ -246,7 +246,7 @@ pub fn is_internal(name: &str) -> bool {
 }
 
 /// The name, where a client may write to, create or delete such a topic.
-pub(super) fn check_own_name(name: &[u8]) -> Result<&str, RequestError> {
+pub(in crate::broker) fn check_own_name(name: &[u8]) -> Result<&str, RequestError> {
     let name = check_name(name)?;
     if is_internal(name) {
         return Err(RequestError::new(
@@ -257,9 +257,12 @@ pub(super) fn check_own_name(name: &[u8]) -> Result<&str, RequestError> {
     Ok(name)
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// The configs in force for a topic with these overrides.
-    pub(super) fn in_force<'a>(&'a self, overrides: Option<&'a Overrides>) -> InForce<'a> {
+    pub(in crate::broker) fn in_force<'a>(
+        &'a self,
+        overrides: Option<&'a Overrides>,
+    ) -> InForce<'a> {
         InForce {
             broker: &self.defaults,
             topic: overrides,
@@ -267,7 +270,10 @@ impl<F: Fs> Store<F> {
     }
 
     /// The topic of a request that reads.
-    pub(super) fn find_topic(&self, name: &[u8]) -> Result<(TopicId, &Topic), RequestError> {
+    pub(in crate::broker) fn find_topic(
+        &self,
+        name: &[u8],
+    ) -> Result<(TopicId, &Topic), RequestError> {
         let id = self.topics.find(name);
         let found = id.and_then(|id| Some((id, self.topics.get(id)?)));
         found.ok_or_else(
@@ -279,7 +285,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// The partition of a request that reads, or all of the topic where it names none.
-    pub(super) fn find_partitions(
+    pub(in crate::broker) fn find_partitions(
         &self,
         target: Target<'_>,
     ) -> Result<Vec<PartitionKey>, RequestError> {
@@ -290,7 +296,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Refuses the name of a topic that is there and could not be opened.
-    pub(super) fn check_served(&self, name: &[u8]) -> Result<(), RequestError> {
+    pub(in crate::broker) fn check_served(&self, name: &[u8]) -> Result<(), RequestError> {
         let name = std::str::from_utf8(name).unwrap_or_default();
         match self.unserved.get(name) {
             Some(reason) => {
@@ -302,7 +308,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// The partition of a request that reads, and its number.
-    pub(super) fn find_partition(
+    pub(in crate::broker) fn find_partition(
         &self,
         target: Target<'_>,
     ) -> Result<(PartitionKey, u32), RequestError> {
@@ -315,5 +321,31 @@ impl<F: Fs> Store<F> {
             .get(number as usize)
             .ok_or_else(|| errors::unknown_partition(&topic.name, number, count))?;
         Ok((*key, number))
+    }
+
+    /// As [`Self::in_force`], with the omitted settings that still keep their data.
+    pub(in crate::broker) fn in_force_for_deletion<'a>(
+        &'a self,
+        topic: Option<&'a Overrides>,
+    ) -> InForce<'a> {
+        let defaults = self.deletion_defaults.as_ref();
+        InForce {
+            broker: defaults.unwrap_or(&self.defaults),
+            topic,
+        }
+    }
+
+    /// A topic's partitions; none if it does not exist.
+    pub(in crate::broker) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
+        let topic = self.topics.named(topic.as_bytes());
+        topic.map_or(&[], |topic| &topic.partitions)
+    }
+
+    pub(in crate::broker) fn partition_key(
+        &self,
+        topic: &str,
+        number: u32,
+    ) -> Option<PartitionKey> {
+        self.partition_keys(topic).get(number as usize).copied()
     }
 }

@@ -8,10 +8,12 @@
 
 use std::time::Duration;
 
-use crate::api::{ErrorCode, Now, PartitionKey, Payload, RequestError};
-use crate::broker::store::Store;
+use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Payload, RequestError};
+use crate::broker::errors;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::record::NO_TIMESTAMP;
+use crate::storage::data_dir::DataDir;
 
 /// Interval between looks at the directory, while there is something to do.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +44,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What is known of the free space.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Space {
+pub(super) struct Space {
     /// What the file system said, when, and how much had been appended by then.
     sample: Option<Sample>,
     is_refusing: bool,
@@ -65,7 +67,7 @@ impl Sample {
     }
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// Whether the data directory is still this broker's, as far as a look of the last second tells, and can be written to.
     ///
     /// # Errors
@@ -104,7 +106,7 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// `DISK_FULL`.
     pub(in crate::broker) fn check_space(&mut self, now: Now) -> Result<(), RequestError> {
-        let (min_free, appended) = (self.settings.min_free_bytes, self.stats.traffic.bytes_in);
+        let (min_free, appended) = (self.settings.min_free_bytes, self.traffic.bytes_in);
         let (sample, at) = (&mut self.space.sample, now.mono);
         sample.take_if(|sample| !sample.is_valid(min_free, appended, at));
         let Sample { free, .. } = *sample.get_or_insert_with(|| {
@@ -177,4 +179,36 @@ impl<F: Fs> Store<F> {
             _ => Ok(()),
         }
     }
+
+    /// Why offsets, queues and transactions cannot change now.
+    pub(in crate::broker) fn state_error(&self) -> Option<&ApiError> {
+        Some(&self.durability.state_failure.as_ref()?.error)
+    }
+
+    /// Fails with [`Self::state_error`].
+    pub(in crate::broker) fn check_state_logs(&self) -> Result<(), RequestError> {
+        self.state_error()
+            .map_or(Ok(()), |error| Err(error.clone().into()))
+    }
+
+    /// Whether appends are taken. A single partition may still refuse them.
+    ///
+    /// # Errors
+    /// Why no append is taken.
+    pub(in crate::broker) fn check_appends(&mut self, now: Now) -> Result<(), RequestError> {
+        self.check_owner(now)?;
+        if self.durability.has_unstored_rewinds {
+            self.check_state_logs()?;
+        }
+        if self.settings.min_free_bytes > 0 {
+            self.check_space(now)?;
+        }
+        ensure_spare(&self.data_dir).inspect_err(|_| self.removals.files.end_delays())
+    }
+}
+
+/// Text files must be writable when the disk is full: without room for them nothing is taken.
+pub(in crate::broker) fn ensure_spare<F: Fs>(data_dir: &DataDir<F>) -> Result<(), RequestError> {
+    let spare = data_dir.ensure_spare();
+    spare.map_err(|error| errors::of_append(&error))
 }

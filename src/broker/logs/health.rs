@@ -10,10 +10,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use super::store::Store;
 use crate::api::{Code, ErrorCode, Now, PartitionKey, RequestError};
+use crate::broker::errors;
+use crate::broker::logs::Logs;
 use crate::fs::Fs;
-use crate::storage::{Availability, PROBE_BYTES, Until};
+use crate::storage::data_dir::TOPICS;
+use crate::storage::{Availability, FsyncPolicy, PROBE_BYTES, Until};
 
 /// The least time between two test writes, and from a refusal to the next test write.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,10 +36,14 @@ pub(super) struct WriteFailures {
     pub(super) has_refused_topic: Cell<bool>,
 }
 
-impl<F: Fs> Store<F> {
+impl<F: Fs> Logs<F> {
     /// Records the error of an append, or of a change to a topic that an append needs. A client's mistake is ignored.
     #[cold]
-    pub(super) fn note_refusal(&mut self, key: Option<PartitionKey>, error: &RequestError) {
+    pub(in crate::broker) fn note_refusal(
+        &mut self,
+        key: Option<PartitionKey>,
+        error: &RequestError,
+    ) {
         let reason = match error.code {
             Code::Api(ErrorCode::DiskFull) => {
                 self.removals.files.end_delays();
@@ -57,7 +63,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Fails with the reason while storage refuses appends to any partition.
-    pub(super) fn check_health(&mut self, now: Now) -> Result<(), String> {
+    pub(in crate::broker) fn check_health(&mut self, now: Now) -> Result<(), String> {
         self.check_owner(now).map_err(|error| error.to_string())?;
         self.check_logs()?;
         self.check_appends(now).map_err(|error| error.to_string())?;
@@ -128,5 +134,39 @@ impl<F: Fs> Store<F> {
             self.write_failures.partitions.remove(&key);
         }
         self.context.checkpoints.probe()
+    }
+
+    /// What SYNC answers.
+    pub(in crate::broker) fn sync_result(&self) -> Result<(), RequestError> {
+        if let Some(error) = &self.durability.failed {
+            return Err(error.clone());
+        }
+        // A log that could not be opened may hold acknowledged records that were never synced.
+        if self.settings.fsync != FsyncPolicy::Always {
+            self.check_all_online()?;
+        }
+        let mut partitions = self.partitions.iter();
+        match partitions.find(|partition| partition.log.is_full()) {
+            Some(full) => Err(errors::of_append(&full.log.refusal())),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if a topic or partition could not be opened.
+    pub(in crate::broker) fn check_all_online(&self) -> Result<(), RequestError> {
+        // Without a file and a recovery point, it is more likely a stray copy of a partition.
+        let is_stray = |name: &str| {
+            let file = self.settings.data_dir.join(TOPICS).join(name);
+            self.context.checkpoints.recovery_point(name, 0).is_none()
+                && matches!(self.context.fs.exists(&file), Ok(false))
+        };
+        if let Some((name, reason)) = self.unserved.iter().find(|(name, _)| !is_stray(name)) {
+            return Err(errors::unserved_topic(name, reason));
+        }
+        let mut partitions = self.partitions.iter();
+        match partitions.find(|partition| partition.log.is_offline()) {
+            Some(offline) => Err(errors::of_append(&offline.log.refusal())),
+            None => Ok(()),
+        }
     }
 }

@@ -1,0 +1,156 @@
+//! The open logs, and the state that must follow their changes. Every other part of the store
+//! works on them: one that gets `&Logs` only looks, and one that gets `&mut Logs` may read records
+//! or change a log. The logs call none of those parts.
+//!
+//! Read in this order:
+//!
+//! 1. `registry.rs` and `partition.rs`: topics by name, and partitions by key.
+//! 2. `reactions.rs`: [`Logs::with_log`] to change a log, and [`Logs::written`] to read one.
+//! 3. `admission.rs` and `health.rs`: whether the logs accept appends.
+//! 4. `deletions.rs`: the queue of files that no log needs any more.
+//! 5. `disk_space.rs`, `leader_epochs.rs` and `partitioner.rs`, which stand alone.
+
+pub(super) mod admission;
+pub(super) mod deletions;
+pub(super) mod disk_space;
+mod health;
+mod leader_epochs;
+pub(super) mod partition;
+pub(super) mod partitioner;
+pub(super) mod reactions;
+pub(super) mod registry;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::Settings;
+use super::configs::Overrides;
+use super::write::durability::Durability;
+use crate::api::{PartitionKey, Traffic};
+use crate::fs::Fs;
+use crate::record::Records;
+use crate::storage::data_dir::{DataDir, Deletion};
+use crate::storage::{Log, LogContext};
+use admission::{Ownership, Space};
+use deletions::Removals;
+use health::WriteFailures;
+use partition::Partitions;
+use registry::{Topic, Topics};
+
+/// The interval between polls of a task that waits for the disk.
+pub(super) const DISK_POLL: Duration = Duration::from_millis(1);
+
+#[derive(Debug)]
+pub(super) struct Logs<F: Fs> {
+    pub(super) fs: F,
+    pub(super) settings: Settings,
+    pub(super) context: Rc<LogContext<F>>,
+    /// The broker's configs, which apply where a topic sets nothing.
+    pub(super) defaults: Overrides,
+    /// `defaults` with the settings that this start omitted, as long as they keep their data.
+    pub(super) deletion_defaults: Option<Overrides>,
+
+    pub(super) topics: Topics,
+    /// Topics that exist but could not be opened, with the reason.
+    pub(super) unserved: BTreeMap<String, String>,
+    pub(super) partitions: Partitions<F>,
+
+    /// Which partitions are to be written and synced, and when.
+    pub(super) durability: Durability,
+    pub(super) removals: Removals<F>,
+    pub(super) ownership: Ownership,
+    space: Space,
+    write_failures: WriteFailures,
+
+    /// What was appended to and read from all partitions, including deleted ones.
+    pub(super) traffic: Traffic,
+    /// The damaged ranges that startup and readers have met.
+    pub(super) corrupt_records: u64,
+    /// The monotonic clock at the last request of a client.
+    pub(super) last_heard: Duration,
+    /// The monotonic clock at the start of this turn.
+    pub(super) turn_start: Duration,
+
+    /// The last field, so that its lock is released only after all tasks have ended.
+    pub(super) data_dir: DataDir<F>,
+}
+
+impl<F: Fs> Logs<F> {
+    /// No log is open yet. `unfinished` are the topic deletions that the last run did not complete.
+    pub(super) fn new(
+        settings: Settings,
+        defaults: Overrides,
+        data_dir: DataDir<F>,
+        context: Rc<LogContext<F>>,
+        unfinished: Vec<Deletion>,
+    ) -> Self {
+        Self {
+            fs: context.fs.clone(),
+            settings,
+            context,
+            defaults,
+            deletion_defaults: None,
+            topics: Topics::default(),
+            unserved: BTreeMap::new(),
+            partitions: Partitions::new(),
+            durability: Durability::default(),
+            removals: Removals::new(unfinished),
+            ownership: Ownership::default(),
+            space: Space::default(),
+            write_failures: WriteFailures::default(),
+            traffic: Traffic::default(),
+            corrupt_records: 0,
+            last_heard: Duration::ZERO,
+            turn_start: Duration::ZERO,
+            data_dir,
+        }
+    }
+
+    pub(super) fn log(&self, key: PartitionKey) -> Option<&Log<F>> {
+        Some(&self.partitions.get(key)?.log)
+    }
+
+    pub(super) fn topic_of(&self, key: PartitionKey) -> Option<&Topic> {
+        self.topics.get(self.partitions.get(key)?.topic)
+    }
+
+    /// Topic and number of a partition, for messages.
+    pub(super) fn place(&self, key: PartitionKey) -> (&str, u32) {
+        let partition = self.partitions.get(key);
+        let name = self
+            .topic_of(key)
+            .map_or("a deleted topic", |topic| &topic.name);
+        (name, partition.map_or(0, |partition| partition.number))
+    }
+
+    pub(super) fn logs_of(&self, topic: &Topic) -> impl Iterator<Item = &Log<F>> {
+        topic.partitions.iter().filter_map(|&key| self.log(key))
+    }
+
+    pub(super) fn log_bytes(&self) -> u64 {
+        self.partitions.iter().map(|found| found.log.bytes()).sum()
+    }
+
+    pub(super) fn is_offline(&self, key: PartitionKey) -> bool {
+        self.log(key).is_some_and(Log::is_offline)
+    }
+
+    pub(super) fn has_too_many_producers(&self) -> bool {
+        self.context.producers.get() > self.context.producers_max.get()
+    }
+
+    /// Counts records that a client receives. Reads of every protocol end here.
+    pub(super) fn count_out(&mut self, key: PartitionKey, records: u64, bytes: u64) {
+        self.traffic.add_out(records, bytes);
+        if let Some(partition) = self.partitions.get_mut(key) {
+            partition.traffic.add_out(records, bytes);
+        }
+    }
+
+    /// [`Self::count_out`] for decoded records.
+    pub(super) fn count_records(&mut self, key: PartitionKey, records: &Records) {
+        let whole = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
+        self.count_out(key, whole(records.len()), whole(records.payload_bytes()));
+    }
+}
