@@ -1,4 +1,4 @@
-//! The core stays as easy to read as it is: its largest type does not grow, the manual's links
+//! The core stays as easy to read as it is: its largest types do not grow, the manual's links
 //! into the code lead to what they name, and the pages about the code name only what exists.
 
 use std::fs;
@@ -26,6 +26,57 @@ fn the_log_gains_no_methods() {
         methods, LOG_METHODS_MAX,
         "if Log has fewer methods now, lower the limit"
     );
+}
+
+/// A method of `Store` can change everything. Give new state to a part that names what else it
+/// uses, instead of raising this number.
+const STORE_FILES_MAX: usize = 30;
+
+#[test]
+fn the_store_gains_no_files() {
+    let mut files = sources("src", ".rs");
+    files.retain(|source| source.text.contains("impl<F: Fs> Store<F> {"));
+    assert_eq!(
+        files.len(),
+        STORE_FILES_MAX,
+        "if fewer files have `impl Store` now, lower the limit"
+    );
+}
+
+#[test]
+fn the_parts_of_the_store_cannot_reach_it() {
+    let mut found = Vec::new();
+    for part in ["logs", "read", "rollback", "upkeep"] {
+        for source in sources(&format!("src/broker/{part}"), ".rs") {
+            let names_store = source.code().any(|(_, line)| line.contains("Store<"));
+            if names_store && source.path != "src/broker/upkeep/schedule.rs" {
+                found.push(source.path);
+            }
+        }
+    }
+    assert_none("parts take the store instead of what they use", &found);
+}
+
+/// Otherwise `Logs` would become what `Store` was.
+#[test]
+fn other_parts_add_only_queries_to_the_logs() {
+    // A read changes caches, and may find damage.
+    let may_change = ["logs/", "read/browse.rs", "read/lookups.rs"];
+    let mut found = Vec::new();
+    for source in sources("src/broker", ".rs") {
+        let path = source.path.trim_start_matches("src/broker/");
+        if may_change.iter().any(|start| path.starts_with(start)) {
+            continue;
+        }
+        let mut is_in_logs = false;
+        for (number, line) in source.code() {
+            is_in_logs = line == "impl<F: Fs> Logs<F> {" || is_in_logs && line != "}";
+            if is_in_logs && line.contains("&mut self") {
+                found.push(format!("{}:{number}", source.path));
+            }
+        }
+    }
+    assert_none("methods that change the logs, outside logs/", &found);
 }
 
 /// Checks each link whose text is in code style and whose target is a Rust file.
