@@ -4,6 +4,7 @@
 use super::configs::{Difference, Startup, omitted_flag};
 use super::logs::Logs;
 use super::store::Store;
+use super::upkeep::retention::CarriedLimits;
 use crate::api::Now;
 use crate::fs::Fs;
 use crate::storage::data_dir::restore::RETENTION_HOLD_MS;
@@ -77,10 +78,11 @@ impl<F: Fs> Store<F> {
         if let Some(stored) = &self.stored_settings.on_disk
             && self.stored_settings.purpose != Purpose::Import
         {
-            let mut lowered = self.startup_in_force().lowered(stored);
+            let carried = CarriedLimits::read(stored, now);
+            let mut lowered = self.startup_in_force().lowered(stored, &carried.earlier);
             lowered.retain(|it| !self.defaults_by_source.is_set_at_runtime(it.name));
             self.stored_settings.omitted = self.startup_in_force().omitted(stored, now.wall_ms);
-            self.upkeep.retention.set_lowered_limits(lowered, now);
+            self.upkeep.retention.set_lowered_limits(lowered, &carried, now);
             self.stored_settings
                 .update_deletion_defaults(&mut self.logs);
             if let Some(warning) = self.omitted_settings_warning(now) {
@@ -149,6 +151,11 @@ impl<F: Fs> Store<F> {
         self.upkeep
             .retention
             .forecast_lowered_limits(&mut self.logs, now);
+        self.try_store_settings();
+    }
+
+    /// The next retention pass repeats a write that fails.
+    pub(super) fn try_store_settings(&mut self) {
         if !self.logs.ownership.is_refused()
             && let Err(error) = self.store_settings()
         {
@@ -172,7 +179,7 @@ impl<F: Fs> Store<F> {
             (Purpose::Serve | Purpose::ServeWith(_), _) => StoredSettings {
                 configs: self.startup_in_force().pairs(),
                 syncs_always: self.logs.settings.fsync == FsyncPolicy::Always,
-                inherited,
+                inherited: self.upkeep.retention.with_lowered_limits(inherited),
                 listeners,
                 omitted: state.omitted.clone(),
             },

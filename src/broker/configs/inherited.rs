@@ -40,8 +40,10 @@ pub(crate) struct Difference {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lowered {
     pub(crate) name: &'static str,
-    earlier: i64,
+    pub(crate) earlier: i64,
     value: i64,
+    /// Whether the previous start had the same value.
+    pub(crate) is_repeated: bool,
 }
 
 impl Lowered {
@@ -106,22 +108,28 @@ impl Startup {
         omitted.collect()
     }
 
-    /// The settings of retention that this start gives, and that kept more before it.
-    pub(in crate::broker) fn lowered(&self, stored: &StoredSettings) -> Vec<Lowered> {
+    /// The settings of retention that kept more before this start, and that it gives, or that an
+    /// earlier start has lowered from the values in `carried`.
+    pub(in crate::broker) fn lowered(
+        &self,
+        stored: &StoredSettings,
+        carried: &[(String, i64)],
+    ) -> Vec<Lowered> {
         let last = Self::from_stored(stored);
         let names = [POLICY, "retention.bytes", "retention.ms", TOTAL_BYTES].into_iter();
-        let lowered = names
-            .filter(|name| self.is_explicit(name))
-            .filter_map(|name| {
-                let omitted = stored.omitted.iter().find(|it| it.name == name);
-                let earlier = omitted.map_or(last.value(name), |it| it.value);
-                let value = self.value(name);
-                deletes_more(name, value, earlier).then_some(Lowered {
-                    name,
-                    earlier,
-                    value,
-                })
-            });
+        let lowered = names.filter_map(|name| {
+            let carried = carried.iter().find(|it| it.0 == name).map(|it| it.1);
+            let omitted = stored.omitted.iter().find(|it| it.name == name);
+            let replaced = omitted.map_or(last.value(name), |it| it.value);
+            let earlier = carried.or(self.is_explicit(name).then_some(replaced))?;
+            let value = self.value(name);
+            deletes_more(name, value, earlier).then_some(Lowered {
+                name,
+                earlier,
+                value,
+                is_repeated: carried.is_some() && value == last.value(name),
+            })
+        });
         lowered.collect()
     }
 

@@ -80,6 +80,66 @@ fn a_mistyped_limit_warns_from_the_start_until_15_minutes_after_the_deletion() {
 }
 
 #[test]
+fn the_warning_outlasts_restarts_until_15_minutes_after_the_deletion() {
+    let cases = [
+        (QUARTER, "3m", "from 90 days to 3 minutes"),
+        (("total", "0"), "200000", "from unlimited to 195.3 KiB"),
+    ];
+    for (earlier, value, change) in cases {
+        let typo = (earlier.0, value);
+        let expect = |rig: &Rig, words: &str| {
+            let warning = rig.warning(KIND).expect(words);
+            assert!(
+                warning.contains(change) && warning.contains(words),
+                "{warning}"
+            );
+        };
+        let mut rig = filled(earlier, &[], 60 * MINUTE);
+        for _ in 0..3 {
+            rig.pass(20 * MINUTE);
+            rig = restart(&rig, typo);
+            expect(&rig, "is about to delete");
+        }
+        rig.later(FIRST_CHECK);
+        assert_eq!(rig.offsets("t"), [(0, 10, 10)]);
+        for words in ["5 min ago", "10 min ago", "15 min ago"] {
+            rig = restart(&rig, typo);
+            rig.later(5 * MINUTE);
+            expect(&rig, words);
+        }
+        assert_eq!(restart(&rig, earlier).warning(KIND), None);
+        // From now on, these records go by the limit that the operator has kept.
+        rig.put("t", &"x".repeat(500_000));
+        rig.pass(5 * MINUTE);
+        assert_eq!(restart(&rig, typo).warning(KIND), None);
+    }
+}
+
+#[test]
+fn a_correction_that_still_deletes_is_compared_with_the_value_before_the_typo() {
+    let rig = restart(
+        &filled(QUARTER, &[], 10 * 1440 * MINUTE),
+        ("retention.ms", "3m"),
+    );
+    let without_the_flag = ("total", "0");
+    for (limit, change) in [
+        (("retention.ms", "9d"), "from 90 days to 9 days"),
+        (without_the_flag, "from 90 days to 7 days"),
+    ] {
+        let mut rig = restart(&rig, limit);
+        let warning = rig.warning(KIND).unwrap();
+        assert!(warning.contains(change), "{warning}");
+        rig.later(FIRST_CHECK);
+        assert_eq!(
+            rig.offsets("t"),
+            [(0, 10, 10)],
+            "the earlier value keeps nothing"
+        );
+    }
+    assert_eq!(restart(&rig, ("retention.ms", "30d")).warning(KIND), None);
+}
+
+#[test]
 fn records_that_outlast_the_first_check_but_not_the_next_are_announced() {
     let mut rig = restart(&filled(QUARTER, &[], MINUTE), ("retention.ms", "3m"));
     rig.later(FIRST_CHECK);

@@ -103,7 +103,11 @@ impl<F: Fs> Store<F> {
                 cleaner: &mut self.upkeep.cleaner,
                 snapshots: &mut self.upkeep.snapshots,
             };
-            match self.upkeep.retention.step(&mut scope, started) {
+            let step = self.upkeep.retention.step(&mut scope, started);
+            if self.upkeep.retention.take_unstored_warning() {
+                self.try_store_settings();
+            }
+            match step {
                 Step::Checked(Progress::Deleted) => deletions += 1,
                 Step::Checked(Progress::Nothing) => {}
                 Step::Checked(Progress::Waiting) => return false,

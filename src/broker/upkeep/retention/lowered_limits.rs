@@ -1,5 +1,8 @@
 //! Warns when a start lowers a limit of retention so far that stored records go, as a typing error
 //! does. It only reads the logs, and changes neither what is deleted nor when.
+//!
+//! The warning outlasts restarts. Its state is stored in the list `inherited` of the startup
+//! settings, under names that protect nothing, because every release skips unknown names there.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,14 +17,18 @@ use crate::broker::warnings::{format_bytes, value_in_words};
 use crate::fs::Fs;
 use crate::storage::cleanup::preview::Losses;
 use crate::storage::cleanup::retention::Reason;
-use crate::storage::data_dir::settings::{TOTAL_BYTES, flag};
+use crate::storage::data_dir::settings::{StoredSettings, TOTAL_BYTES, flag};
 use crate::storage::{Log, LogSettings};
 
 /// Records that expire within this time after the start count as deleted by it.
 const LOOKAHEAD_MS: i64 = 15 * 60_000;
 
 /// How long the warning lasts after the first deletion.
-const AFTERMATH: Duration = Duration::from_mins(15);
+const AFTERMATH_MS: i64 = 15 * 60_000;
+
+/// Begins each stored name. The name of a limit follows, or [`FIRST_DELETION`].
+const STORED_PREFIX: &str = "lowered:";
+const FIRST_DELETION: &str = "first_deletion_ms";
 
 /// The number of topics that the warning names.
 const NAMED_TOPICS: usize = 3;
@@ -33,16 +40,49 @@ pub(super) struct LoweredLimits {
     /// The wall-clock time up to which the forecast looks.
     horizon_ms: i64,
     forecast: Forecast,
-    first_deletion: Option<Duration>,
+    first_deletion_ms: Option<i64>,
+    /// Whether that time is newer than the stored settings.
+    is_unstored: bool,
 }
 
 impl LoweredLimits {
-    pub(super) fn new(limits: Vec<Lowered>, now: Now) -> Self {
+    pub(super) fn new(limits: Vec<Lowered>, carried: &CarriedLimits, now: Now) -> Self {
+        // Other values need a new forecast.
+        let is_repeated = limits.iter().all(|it| it.is_repeated);
         Self {
             limits,
             horizon_ms: now.wall_ms.saturating_add(LOOKAHEAD_MS),
-            ..Self::default()
+            forecast: Forecast::default(),
+            first_deletion_ms: carried.first_deletion_ms.filter(|_| is_repeated),
+            is_unstored: false,
         }
+    }
+}
+
+/// The warning that the previous run has left.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct CarriedLimits {
+    /// The names of the lowered limits, and their earlier values.
+    pub(in crate::broker) earlier: Vec<(String, i64)>,
+    first_deletion_ms: Option<i64>,
+}
+
+impl CarriedLimits {
+    pub(in crate::broker) fn read(stored: &StoredSettings, now: Now) -> Self {
+        let mut carried = Self::default();
+        for (name, number) in &stored.inherited {
+            let number = *number;
+            match name.strip_prefix(STORED_PREFIX) {
+                Some(FIRST_DELETION) if now.wall_ms.saturating_sub(number) > AFTERMATH_MS => {
+                    return Self::default();
+                }
+                // A clock that was ahead must not prolong the warning until that date.
+                Some(FIRST_DELETION) => carried.first_deletion_ms = Some(number.min(now.wall_ms)),
+                Some(name) => carried.earlier.push((name.to_owned(), number)),
+                None => {}
+            }
+        }
+        carried
     }
 }
 
@@ -58,6 +98,10 @@ struct Forecast {
 
 impl Forecast {
     fn describe(&self) -> String {
+        if self.topics.is_empty() {
+            // The deletion began before this start.
+            return "records".to_owned();
+        }
         let amount = match (self.records, format_bytes(self.bytes)) {
             (0, bytes) => format!("at least {bytes} of records"),
             (records, _) if self.bytes == 0 => counted(records, "record"),
@@ -79,6 +123,35 @@ impl Forecast {
     }
 }
 
+/// The bytes of a topic's unexpired segments.
+#[derive(Debug, Default)]
+struct TopicBytes {
+    name: String,
+    all: u64,
+    /// Those that the total limit may delete.
+    deletable: u64,
+    /// The deletable ones in sealed segments.
+    sealed: u64,
+}
+
+impl TopicBytes {
+    fn add<F: Fs>(&mut self, log: &Log<F>, expired_records: u64, is_exempt: bool) {
+        let retention = log.retention();
+        let start = log
+            .log_start_offset()
+            .saturating_add_unsigned(expired_records);
+        let bytes = log
+            .bytes()
+            .saturating_sub(retention.bytes_freed_by_trim(start));
+        self.all += bytes;
+        if !is_exempt {
+            let held = retention.held_bytes();
+            self.deletable += bytes.saturating_sub(held);
+            self.sealed += bytes.saturating_sub(held.max(log.sealable_bytes()));
+        }
+    }
+}
+
 impl Retention {
     /// Call it at startup, once the logs are open.
     pub(in crate::broker) fn announce_lowered_limits<F: Fs>(
@@ -87,19 +160,23 @@ impl Retention {
         now: Now,
     ) {
         self.forecast_lowered_limits(logs, now);
-        if let Some(warning) = self.lowered_limits_warning(now) {
+        if let Some(warning) = self.lowered_limits_warning(logs, now) {
             log::warn!("{warning}");
         }
     }
 
     /// Repeats the forecast until the deletion begins, because a topic may get its own setting.
+    /// Drops a warning that is over.
     pub(in crate::broker) fn forecast_lowered_limits<F: Fs>(
         &mut self,
         logs: &mut Logs<F>,
         now: Now,
     ) {
+        if self.since_lowered_deletion_ms(logs, now) > Some(AFTERMATH_MS) {
+            self.lowered = LoweredLimits::default();
+        }
         let state = &self.lowered;
-        if state.limits.is_empty() || state.first_deletion.is_some() {
+        if state.limits.is_empty() || state.first_deletion_ms.is_some() {
             return;
         }
         let (limits, at_ms) = (state.limits.clone(), state.horizon_ms.max(now.wall_ms));
@@ -109,7 +186,7 @@ impl Retention {
             forecast.topics.insert(topic);
         }
         if let Some(earlier) = limits.iter().find_map(Lowered::earlier_total) {
-            self.add_excess_bytes(logs, earlier, &mut forecast);
+            self.add_excess_bytes(logs, earlier, &limits, now, &mut forecast);
         }
         let mut harmful = limits.clone();
         harmful.retain(|limit| match limit.name {
@@ -182,23 +259,73 @@ impl Retention {
         losses.due + losses.delayed
     }
 
-    fn add_excess_bytes<F: Fs>(&self, logs: &Logs<F>, earlier_limit: u64, forecast: &mut Forecast) {
-        let spared = logs.spared_topics();
-        let (mut total, mut deletable, mut names) = (0, 0, Vec::new());
-        for topic in logs.topics.iter() {
-            let bytes: u64 = logs.logs_of(topic).map(Log::bytes).sum();
-            total += bytes;
-            if bytes > 0 && !self.is_exempt(logs, topic) && !spared.contains(&*topic.name) {
-                deletable += bytes;
-                names.push(topic.name.to_string());
+    fn add_excess_bytes<F: Fs>(
+        &self,
+        logs: &mut Logs<F>,
+        earlier_limit: u64,
+        limits: &[Lowered],
+        now: Now,
+        forecast: &mut Forecast,
+    ) {
+        if !logs.exceeds_total() {
+            return;
+        }
+        let topics = self.unexpired_bytes(logs, limits, now);
+        let total: u64 = topics.iter().map(|it| it.all).sum();
+        let deletable: u64 = topics.iter().map(|it| it.deletable).sum();
+        // A limit that cannot be kept leaves the active segments.
+        let at_risk = |topic: &TopicBytes, limit: u64| {
+            if total - deletable > limit {
+                topic.sealed
+            } else {
+                topic.deletable
             }
-        }
-        let excess = |limit: u64| u64::saturating_sub(total, limit).min(deletable);
-        forecast.bytes =
-            excess(logs.settings.retention_total_bytes).saturating_sub(excess(earlier_limit));
+        };
+        let excess = |limit: u64| {
+            let bytes: u64 = topics.iter().map(|it| at_risk(it, limit)).sum();
+            bytes.min(total.saturating_sub(limit))
+        };
+        let limit = logs.settings.retention_total_bytes;
+        forecast.bytes = excess(limit).saturating_sub(excess(earlier_limit));
         if forecast.bytes > 0 {
-            forecast.topics.extend(names);
+            let affected = topics.iter().filter(|it| at_risk(it, limit) > 0);
+            forecast.topics.extend(affected.map(|it| it.name.clone()));
         }
+    }
+
+    /// What the total limit finds after the topics' own rules, as they were before `limits`.
+    fn unexpired_bytes<F: Fs>(&self, logs: &mut Logs<F>, limits: &[Lowered], now: Now) -> Vec<TopicBytes> {
+        let spared = logs.spared_topics();
+        let defaults = logs
+            .in_force_for_deletion(None)
+            .broker
+            .clone()
+            .before(limits);
+        let mut topics = Vec::new();
+        for topic in logs.topics.iter() {
+            let in_force = InForce {
+                broker: &defaults,
+                topic: Some(&topic.overrides),
+            };
+            let is_exempt = self.is_exempt(logs, topic) || spared.contains(&*topic.name);
+            let (name, keys) = (topic.name.to_string(), topic.partitions.clone());
+            topics.push((name, keys, in_force.log_settings(), is_exempt));
+        }
+        let mut sizes = Vec::new();
+        for (name, keys, settings, is_exempt) in topics {
+            let mut bytes = TopicBytes {
+                name,
+                ..TopicBytes::default()
+            };
+            for key in keys {
+                let expired = Self::expired_records(logs, &[key], settings, now.wall_ms);
+                if let Some(log) = logs.log(key) {
+                    bytes.add(log, expired, is_exempt);
+                }
+            }
+            sizes.push(bytes);
+        }
+        sizes
     }
 
     /// Call it for each segment that retention deletes.
@@ -213,16 +340,45 @@ impl Retention {
         let is_affected = logs
             .topic_of(key)
             .is_some_and(|it| topics.contains(&*it.name));
-        if is_affected && reason != Reason::LogStart {
-            let state = &mut self.lowered;
-            state.first_deletion.get_or_insert(now.mono);
+        let state = &mut self.lowered;
+        if is_affected && reason != Reason::LogStart && state.first_deletion_ms.is_none() {
+            state.first_deletion_ms = Some(now.wall_ms);
+            state.is_unstored = true;
         }
     }
 
-    pub(in crate::broker) fn lowered_limits_warning(&self, now: Now) -> Option<String> {
+    /// Returns true once after the first deletion, whose time must then be stored.
+    pub(in crate::broker) fn take_unstored_warning(&mut self) -> bool {
+        std::mem::take(&mut self.lowered.is_unstored)
+    }
+
+    /// Replaces the state of the warning in the stored list `inherited` with the current one.
+    pub(in crate::broker) fn with_lowered_limits(
+        &self,
+        mut inherited: Vec<(String, i64)>,
+    ) -> Vec<(String, i64)> {
         let state = &self.lowered;
-        let elapsed = state.first_deletion.map(|at| now.mono.saturating_sub(at));
-        if state.limits.is_empty() || elapsed > Some(AFTERMATH) {
+        inherited.retain(|(name, _)| !name.starts_with(STORED_PREFIX));
+        if !state.limits.is_empty() {
+            let limits = state.limits.iter().map(|it| (it.name, it.earlier));
+            let time = state.first_deletion_ms.map(|ms| (FIRST_DELETION, ms));
+            for (name, number) in limits.chain(time) {
+                inherited.push((format!("{STORED_PREFIX}{name}"), number));
+            }
+        }
+        inherited
+    }
+
+    fn since_lowered_deletion_ms<F: Fs>(&self, logs: &Logs<F>, now: Now) -> Option<i64> {
+        let time_ms = self.lowered.first_deletion_ms?;
+        let age_ms = logs.context.age_ms(time_ms, now.wall_ms, AFTERMATH_MS);
+        Some(age_ms.max(0))
+    }
+
+    pub(in crate::broker) fn lowered_limits_warning<F: Fs>(&self, logs: &Logs<F>, now: Now) -> Option<String> {
+        let state = &self.lowered;
+        let elapsed_ms = self.since_lowered_deletion_ms(logs, now);
+        if state.limits.is_empty() || elapsed_ms > Some(AFTERMATH_MS) {
             return None;
         }
         let mut changes = Vec::new();
@@ -232,15 +388,20 @@ impl Retention {
         }
         let (changes, remedy) = (changes.join(" and "), remedy(&state.limits));
         let loss = state.forecast.describe();
-        Some(match elapsed {
+        let start = if state.limits.iter().any(|it| it.is_repeated) {
+            "an earlier start"
+        } else {
+            "this start"
+        };
+        Some(match elapsed_ms {
             None => format!(
-                "this start changes {changes}, so retention is about to delete {loss}. To keep \
+                "{start} changed {changes}, so retention is about to delete {loss}. To keep \
                  them, {remedy}"
             ),
-            Some(elapsed) => format!(
-                "this start changed {changes}, so {} ago retention began to delete {loss}. If that \
+            Some(elapsed_ms) => format!(
+                "{start} changed {changes}, so {} ago retention began to delete {loss}. If that \
                  was a mistake, {remedy}; only a backup has the deleted records",
-                span(elapsed)
+                span(Duration::from_millis(elapsed_ms.unsigned_abs()))
             ),
         })
     }

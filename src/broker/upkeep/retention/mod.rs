@@ -24,6 +24,8 @@ mod total;
 mod total_room;
 mod warnings;
 
+pub(in crate::broker) use lowered_limits::CarriedLimits;
+
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
@@ -123,8 +125,8 @@ impl Retention {
     }
 
     /// Records the limits that this start has lowered, for their warning.
-    pub(in crate::broker) fn set_lowered_limits(&mut self, limits: Vec<Lowered>, now: Now) {
-        self.lowered = LoweredLimits::new(limits, now);
+    pub(in crate::broker) fn set_lowered_limits(&mut self, limits: Vec<Lowered>, carried: &CarriedLimits, now: Now) {
+        self.lowered = LoweredLimits::new(limits, carried, now);
     }
 
     /// Advances the next pass by time that the monotonic clock left out: records have aged in it.
