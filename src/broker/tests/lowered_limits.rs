@@ -190,6 +190,34 @@ fn records_that_the_earlier_limit_deletes_too_raise_no_warning() {
 }
 
 #[test]
+fn a_total_limit_that_only_expired_records_exceed_raises_no_warning() {
+    let mut rig = filled(("total", "0"), &[("retention.ms", "1h")], MINUTE);
+    rig.create("other", 1, &[]);
+    rig.put("other", "kept");
+    rig.pass(120 * MINUTE);
+    let mut rig = restart(&rig, ("total", "200000"));
+    assert_eq!(rig.warning(KIND), None);
+    rig.later(FIRST_CHECK);
+    assert_eq!(rig.offsets("t"), [(0, 10, 10)]);
+    assert_eq!(rig.offsets("other"), [(0, 0, 1)]);
+}
+
+#[test]
+fn a_total_limit_that_exempt_topics_exceed_announces_only_sealed_segments() {
+    for is_sealed in [false, true] {
+        let mut rig = filled(("total", "0"), &[("cleanup.policy", "")], MINUTE);
+        rig.create("other", 1, &[("segment.ms", "1h")]);
+        rig.put("other", "first");
+        rig.later(if is_sealed { 120 * MINUTE } else { MINUTE });
+        rig.put("other", "second");
+        let mut rig = restart(&rig, ("total", "200000"));
+        assert_eq!(rig.warning(KIND).is_some(), is_sealed);
+        rig.later(FIRST_CHECK);
+        assert_eq!(rig.offsets("other"), [(0, i64::from(is_sealed), 2)]);
+    }
+}
+
+#[test]
 fn the_warning_ends_at_the_next_check_if_the_topic_gets_its_own_limit() {
     let mut rig = restart(&filled(QUARTER, &[], 60 * MINUTE), ("retention.ms", "3m"));
     rig.reply(&Request::Alter {
