@@ -198,6 +198,28 @@ fn a_spared_topic_that_grows_toward_its_share_raises_a_warning_before_it_loses_r
 }
 
 #[test]
+fn a_topic_that_was_loaded_once_soon_stops_counting_as_growing() {
+    for segment_bytes in ["1GiB", "50000"] {
+        for (pause_minutes, is_growing) in [(0, false), (60, true)] {
+            let rig = &mut rig(FsyncPolicy::Always);
+            let configs = [("retention.ms", "-1"), ("segment.bytes", segment_bytes)];
+            rig.create("ledger", 1, &configs);
+            for _ in 0..RECORDS_IN_LIMIT * 2 / 3 {
+                put(rig, "busy");
+            }
+            for _ in 0..13 {
+                rig.later(Duration::from_mins(pause_minutes));
+                put(rig, "ledger");
+            }
+            for minutes in [16, 600] {
+                rig.later(Duration::from_mins(minutes));
+                assert_eq!(rig.warning("retention_permanent").is_some(), is_growing);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_spared_topic_well_within_its_share_raises_no_warning() {
     let rig = &mut rig(FsyncPolicy::Always);
     rig.create("ledger", 1, &[("retention.ms", "-1")]);

@@ -11,8 +11,29 @@ use crate::storage::Log;
 use crate::storage::cleanup::permanent::{Rank, spared};
 use crate::storage::cleanup::retention::Reason;
 
-/// A topic counts as growing for this long after an append.
-const GROWING_MS: i64 = 24 * 3_600_000;
+/// The bounds of the time for which a log counts as growing after an append.
+const GROWING_MS_MIN: i64 = 15 * 60_000;
+const GROWING_MS_MAX: i64 = 24 * 3_600_000;
+
+/// A log grows until it has been quiet for twice as long as it was written, so data that was
+/// loaded once soon stops counting.
+fn is_growing<F: Fs>(log: &Log<F>, now: Now) -> bool {
+    // A client that trims its topic, as Kafka Streams does, keeps it small.
+    if log.bytes() == 0 || log.log_start_offset() > 0 {
+        return false;
+    }
+    let retention = log.retention();
+    let last_ms = retention.arrival_ms_of(log.high_watermark() - 1);
+    // Only the active segment knows when it began.
+    let first_ms = retention
+        .roll_base_ms()
+        .filter(|_| log.segment_count() == 1);
+    let written_ms = last_ms.saturating_sub(first_ms.unwrap_or(retention.arrival_ms_of(0)));
+    let growing_ms = written_ms
+        .saturating_mul(2)
+        .clamp(GROWING_MS_MIN, GROWING_MS_MAX);
+    now.wall_ms.saturating_sub(last_ms) <= growing_ms
+}
 
 /// Whether only trims are known to have deleted from a log.
 pub(super) fn is_complete<F: Fs>(log: &Log<F>) -> bool {
@@ -52,21 +73,15 @@ impl<F: Fs> Logs<F> {
         let (names, safe) = (self.spared_topics(), self.spared_under(limit / 5 * 4));
         let topics = self.topics.iter().filter(|it| names.contains(&*it.name));
         let topics: Vec<_> = topics.collect();
-        let is_growing = |log: &Log<F>| {
-            let last_append_ms = log.retention().arrival_ms_of(log.high_watermark() - 1);
-            // A client that trims its topic, as Kafka Streams does, keeps it small.
-            let is_untrimmed = log.bytes() > 0 && log.log_start_offset() == 0;
-            is_untrimmed && now.wall_ms.saturating_sub(last_append_ms) <= GROWING_MS
-        };
         let at_risk = topics
             .iter()
             .find(|it| !safe.contains(&*it.name) && self.logs_of(it).all(is_complete))?;
         let mut logs = topics.iter().flat_map(|it| self.logs_of(it));
-        logs.any(is_growing).then(|| {
+        logs.any(|log| is_growing(log, now)).then(|| {
             format!(
                 "--retention-total-bytes spares topics with an unlimited retention.ms only up to a \
-                 sixteenth of the limit together. They have used 80% of that and were written within a \
-                 day; if they keep growing, {} will lose records. To keep them, raise the limit",
+                 sixteenth of the limit together. They have used 80% of that and were written \
+                 recently; if they keep growing, {} will lose records. To keep them, raise the limit",
                 at_risk.name
             )
         })
