@@ -76,16 +76,29 @@ fn a_copy_that_fits_may_use_the_last_room() {
 }
 
 #[test]
-fn a_copy_that_cannot_fit_leaves_the_last_room_to_appends() {
+fn a_copy_that_fits_is_finished_although_its_first_records_all_stay() {
+    for version in ["2", "3"] {
+        let rig = &mut rig(FsyncPolicy::Always, 0);
+        rig.alter("t", &[("record.version", version)]);
+        put(rig, "t", (0..32).chain([32; 96]));
+        leave_room(rig, 17 * MIB);
+        rig.later(CHECK);
+        assert_eq!(records(rig), 33);
+    }
+}
+
+#[test]
+fn a_copy_that_cannot_fit_takes_no_room() {
     let rig = &mut rig(FsyncPolicy::Always, 0);
     put(rig, "t", (0..128).chain([0]));
-    leave_room(rig, 17 * MIB);
+    leave_room(rig, 22 * MIB);
     rig.pass(CHECK);
     for _ in 0..1000 {
         rig.turn();
         rig.broker.tick(&rig.clock);
-        assert!(rig.broker.store.logs.disk_room() > 8 * MIB);
+        assert!(rig.broker.store.logs.disk_room() > 21 * MIB);
     }
+    assert_eq!(rig.broker.store.upkeep.cleaner.runs, 1);
     assert_eq!((records(rig), rig.stat("uncleanable_partitions")), (129, 0));
     assert_eq!(rig.files("/data/t-0", ".cleaned"), [""; 0]);
 

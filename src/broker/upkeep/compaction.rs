@@ -316,6 +316,7 @@ impl<F: Fs> Cleaner<F> {
             cleaning.merge_bytes_max = MERGE_BYTES_MIN.max(free.saturating_sub(min_free) / 2);
             // If appends lack room even without the copy, it may be the way out of a full disk.
             // An early round takes that risk only once they are refused.
+            cleaning.copy_bytes_max = if missing == 0 { free } else { u64::MAX };
             let futile = cleaning.futile_bytes(free);
             if missing > 0
                 && futile > 0

@@ -174,6 +174,23 @@ impl Chunk {
         true
     }
 
+    /// The size that a copy of the chunk would have.
+    pub(super) fn kept_bytes(
+        &self,
+        judge: &Judge<impl Fn(&Seen) -> bool, impl Fn(&BatchHead) -> bool>,
+    ) -> io::Result<u64> {
+        if self.batches.is_empty() {
+            let kept = self.seen.iter().filter(|seen| (judge.stays)(seen));
+            return Ok(kept.map(|seen| u64::from(seen.head.length)).sum());
+        }
+        let mut bytes = 0;
+        self.for_each_kept_batch(judge, |_, entry| {
+            bytes += entry.len() as u64;
+            Ok(())
+        })?;
+        Ok(bytes)
+    }
+
     /// Appends what stays of the batches.
     pub(super) fn copy_batches<F: Fs, R: Fn(&Seen) -> bool, B: Fn(&BatchHead) -> bool>(
         &self,
@@ -181,6 +198,24 @@ impl Chunk {
         interval: u32,
         judge: &Judge<R, B>,
         counted: &mut CleanStats,
+    ) -> io::Result<()> {
+        self.for_each_kept_batch(judge, |head, entry| {
+            // What stays of a batch may compress worse than all of it.
+            if output.bytes() + entry.len() as u64 > SEGMENT_BYTES_MAX {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            output.note(0, &head.corrected_entry(entry), interval);
+            output.push(entry)?;
+            counted.records_after += u64::try_from(head.count).unwrap_or(0);
+            Ok(())
+        })
+    }
+
+    /// Visits the header and the bytes of what stays of each batch.
+    fn for_each_kept_batch(
+        &self,
+        judge: &Judge<impl Fn(&Seen) -> bool, impl Fn(&BatchHead) -> bool>,
+        mut visit: impl FnMut(BatchHead, &[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let (mut rest, mut unpacked, mut shrunk) = (self.bytes.as_slice(), Vec::new(), Vec::new());
         for (batch, records) in self.by_batch() {
@@ -200,13 +235,7 @@ impl Chunk {
                     (head, shrunk.as_slice())
                 }
             };
-            // What stays of a batch may compress worse than all of it.
-            if output.bytes() + entry.len() as u64 > SEGMENT_BYTES_MAX {
-                return Err(io::ErrorKind::FileTooLarge.into());
-            }
-            output.note(0, &head.corrected_entry(entry), interval);
-            output.push(entry)?;
-            counted.records_after += u64::try_from(head.count).unwrap_or(0);
+            visit(head, entry)?;
         }
         Ok(())
     }

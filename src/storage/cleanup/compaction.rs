@@ -51,6 +51,8 @@ pub struct Cleaning<F: Fs> {
     has_joined_segments: bool,
     /// A merge joins segments only up to this size. The broker sets it from the free disk space.
     pub(crate) merge_bytes_max: u64,
+    /// The round fails instead of copying more than this of a single segment.
+    pub(crate) copy_bytes_max: u64,
 }
 
 #[derive(Debug)]
@@ -133,6 +135,7 @@ impl<F: Fs> Cleaning<F> {
             stats: CleanStats::default(),
             has_joined_segments: false,
             merge_bytes_max: u64::MAX,
+            copy_bytes_max: u64::MAX,
         }))
     }
 
@@ -197,6 +200,7 @@ impl<F: Fs> Cleaning<F> {
         let Phase::Merge(merge) = &mut self.phase else {
             return Ok(CleanProgress::More);
         };
+        merge.copy_bytes_max = self.copy_bytes_max;
         let (keys, chunk) = (&self.keys, &mut self.chunk);
         let progress = merge.advance(log, keys, chunk, budget_bytes, now_ms)?;
         if let Some(merge_stats) = merge.result() {

@@ -89,12 +89,26 @@ pub(in crate::storage) struct Merge<F: Fs> {
     live_at_start: BTreeSet<i64>,
     /// Whether it stores `append-times` before the replacement.
     pub(super) stores_append_times: bool,
+    /// A single source that is larger than this is measured first, and copied only if that fits.
+    pub(super) copy_bytes_max: u64,
+    measurement: Measurement,
+}
+
+/// What [`Stage::Look`] has found so far.
+#[derive(Debug, Default)]
+struct Measurement {
+    /// Whether a record goes.
+    shrinks: bool,
+    kept_bytes: u64,
+    /// Whether `kept_bytes` covers the whole source.
+    is_complete: bool,
 }
 
 /// The next step of a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     /// Looks for a first record that goes. Up to there nothing of the one source is copied: if everything stays, so does the segment.
+    /// Reads on if the copy might not fit.
     Look,
     /// Copies the records that stay.
     Copy,
@@ -133,6 +147,8 @@ impl<F: Fs> Merge<F> {
             in_use: Vec::new(),
             live_at_start: BTreeSet::new(),
             stores_append_times: false,
+            copy_bytes_max: u64::MAX,
+            measurement: Measurement::default(),
         }
     }
 
@@ -158,8 +174,14 @@ impl<F: Fs> Merge<F> {
         }
     }
 
-    /// What the copy has yet to write, if it keeps the same share of the rest.
+    /// What the copy has yet to write: as measured, or if it keeps the same share of the rest.
     pub(super) fn expected_bytes(&self) -> u64 {
+        if self.measurement.is_complete {
+            return self
+                .measurement
+                .kept_bytes
+                .saturating_sub(self.output.written);
+        }
         let done = self.sources.iter().filter(|(base, _)| *base < self.at.base);
         let read = done.map(|(_, bytes)| bytes).sum::<u64>() + self.at.position;
         let unread = self.source_bytes().saturating_sub(read);
@@ -168,6 +190,27 @@ impl<F: Fs> Merge<F> {
 
     fn source_bytes(&self) -> u64 {
         self.sources.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Takes a chunk of [`Stage::Look`], and returns whether the copy begins.
+    fn look(
+        &mut self,
+        chunk: &Chunk,
+        judge: &Judge<impl Fn(&Seen) -> bool, impl Fn(&BatchHead) -> bool>,
+    ) -> io::Result<bool> {
+        let has_room = self.source_bytes() <= self.copy_bytes_max;
+        let measured = &mut self.measurement;
+        measured.shrinks |= !judge.keeps_all(chunk);
+        if measured.shrinks && has_room {
+            return Ok(true);
+        }
+        measured.kept_bytes += chunk.kept_bytes(judge)?;
+        measured.is_complete = chunk.is_end;
+        if measured.shrinks && measured.kept_bytes > self.copy_bytes_max {
+            let words = "the copy would not fit on the disk";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, words));
+        }
+        Ok(measured.shrinks && chunk.is_end)
     }
 
     /// Copies from the beginning of the segment on.
@@ -420,8 +463,9 @@ impl<F: Fs> Merge<F> {
             keys.tombstones_end.min(producers.transactions.floor()),
         );
         if is_look {
-            if !judge.keeps_all(chunk) {
-                // The records before stay too, and are read again to be copied.
+            let must_copy = self.look(chunk, &judge);
+            if must_copy.map_err(Error::io("compaction", &log.dir))? {
+                // The records so far are read again to be copied.
                 self.begin_copy();
                 chunk.live_transactions = std::mem::take(&mut self.live_at_start);
                 return Ok(());
