@@ -261,13 +261,17 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Downloads no metadata of unrelated topics, unless a pattern needs the source's list.
+    /// Downloads no metadata of unrelated topics, unless a pattern or a missing topic needs the
+    /// source's list. Asking for a missing topic by name would count as a refused request.
     fn refresh_own_topics(&mut self) -> Result<()> {
         let patterns = &self.options.topics;
-        if patterns.iter().any(|pattern| pattern.ends_with('*')) {
-            self.source.refresh()?;
-        } else {
+        if patterns
+            .iter()
+            .all(|it| self.source.topics.contains_key(it))
+        {
             self.source.refresh_only(patterns)?;
+        } else {
+            self.source.refresh()?;
         }
         let mut names = vec![self.state.journal.partition.topic.to_string()];
         names.extend(

@@ -91,25 +91,35 @@ fn an_idle_follower_downloads_no_unrelated_topic_or_group() {
     pair.mirror("--topic t --groups").output(0);
     let mut followers = [
         pair.mirror("--topic t --groups --follow"),
-        pair.mirror_back("--topic prices --topic later --name back --follow"),
+        pair.mirror_back("--topic prices --name back --follow"),
     ];
     for follower in &mut followers {
         follower.wait_for_message("following the source");
     }
     *pair.link.responses.lock().unwrap() = Some(String::new());
     let responses = || pair.link.responses.lock().unwrap().clone().unwrap();
-    // Each refresh names the journal twice, or the missing topic once.
+    // Each refresh names the journal twice, or the source's topic once.
     wait_until(|| {
         let text = responses();
         text.contains("unrelated")
-            || text.matches("_mirror.default").count() > 2 && text.contains("later")
+            || text.matches("_mirror.default").count() > 2 && text.contains("prices")
     });
     assert!(!responses().contains("unrelated"));
-    produce(&pair.target, "later", 0..1);
-    run(
-        &pair.source,
-        "consume later --follow --count 1 --timeout 120000",
-    );
+}
+
+#[test]
+fn a_follower_waits_for_a_missing_topic_without_a_refused_request() {
+    let pair = Pair::start();
+    let mut follower = pair.mirror("--topic first --topic second --follow");
+    follower.wait_for_message("following the source");
+    // The refresh that finds the first topic misses the second.
+    for topic in ["first", "second"] {
+        produce(&pair.source, topic, 0..1);
+        let consume = format!("consume {topic} --follow --count 1 --timeout 120000");
+        run(&pair.target, &consume);
+    }
+    let status = run(&pair.source, "status");
+    assert!(!status.contains("there is no topic"), "{status}");
 }
 
 #[test]
