@@ -378,6 +378,30 @@ fn a_consumer_without_a_partition_and_a_beginning_without_effect_are_told() {
 }
 
 #[test]
+fn an_export_names_the_partitions_whose_unread_records_another_member_holds() {
+    let broker = filled();
+    // As the connection of a killed export, which a proxy keeps open.
+    let options = GroupOptions {
+        auto_commit: false,
+        ..GroupOptions::default()
+    };
+    let mut silent = Consumer::in_group(broker.addr(), "g", "t", options).unwrap();
+    assert!(!silent.poll(PATIENCE).unwrap().is_empty());
+    let consume = ["consume", "t", "--group", "g", "--format", "%p"];
+
+    let export = run(&broker, &consume);
+    let held = u32::from(export.text() == "00000");
+    assert_eq!((export.code, export.text().len()), (0, 5), "{export:?}");
+    let warning =
+        format!("incomplete: other consumers of group g hold unread records of t/{held}. ");
+    assert!(export.err.contains(&warning), "{export:?}");
+
+    silent.commit_offset("t", held, 5).unwrap();
+    let export = run(&broker, &consume);
+    assert_eq!((export.code, export.err.as_str()), (0, ""));
+}
+
+#[test]
 fn a_group_that_is_deleted_is_gone_after_a_start_too() {
     let dir = tempfile::tempdir().unwrap();
     let start = || {

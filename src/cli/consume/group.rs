@@ -10,8 +10,9 @@ use std::hash::BuildHasher;
 use std::time::{Duration, Instant};
 
 use crate::api::{ErrorCode, INFLIGHT_MAX, OffsetSpec};
+use crate::auth::shell_word;
 use crate::client::{
-    Admin, Consumer, Error, Fetched, GroupOptions, PartitionOffsets, Records, StartAt,
+    Admin, Committed, Consumer, Error, Fetched, GroupOptions, PartitionOffsets, Records, StartAt,
 };
 
 use super::super::Failure;
@@ -19,6 +20,9 @@ use super::super::failure::Stop;
 use super::read_ahead::{ReadAhead, count_owners};
 use super::{POLL, Run};
 use crate::ordered::CollectTree;
+
+/// The number of partitions that a warning names.
+const NAMED_PARTITIONS: usize = 10;
 
 /// A group, and what of the topic's partitions is wanted of it.
 struct Member<'a, 'r> {
@@ -144,6 +148,15 @@ fn is_moved(error: &Error) -> bool {
     error.is_refusal(ErrorCode::NotAssigned)
 }
 
+fn partition_list(topic: &str, partitions: &[u32]) -> String {
+    let named = partitions.iter().take(NAMED_PARTITIONS);
+    let names: Vec<_> = named.map(|number| format!("{topic}/{number}")).collect();
+    match partitions.len() - names.len() {
+        0 => names.join(", "),
+        others => format!("{} and {others} more", names.join(", ")),
+    }
+}
+
 impl Member<'_, '_> {
     /// Where a partition ends. In one that was not there at the start, nothing was.
     fn end_of(&self, partition: u32) -> i64 {
@@ -223,9 +236,51 @@ impl Member<'_, '_> {
                 self.is_through(is_idle)
             };
             if self.run.or_again(is_done)?.unwrap_or(false) {
+                if self.run.left != Some(0) {
+                    self.warn_of_unread_partitions();
+                }
                 return Ok(());
             }
         }
+    }
+
+    /// Says that the output is not the whole topic. That is no error: the broker cannot tell a
+    /// consumer that shares the work from a dead one whose connection a proxy keeps open.
+    fn warn_of_unread_partitions(&mut self) {
+        let (group, topic) = (self.name, self.run.topic);
+        let warning = match self.unread_partitions() {
+            Ok(unread) if unread.is_empty() => return,
+            Ok(unread) => format!(
+                "this output is incomplete: other consumers of group {group} hold unread records \
+                 of {}. If one of them has died, close its connection, which a proxy may keep \
+                 open, and run this command again. `mini-broker groups describe {}` shows their \
+                 addresses",
+                partition_list(topic, &unread),
+                shell_word(group.as_bytes())
+            ),
+            Err(error) => format!(
+                "this output may be incomplete: other consumers of group {group} hold partitions \
+                 of {topic}, which could not be checked: {error}"
+            ),
+        };
+        self.run.progress.tell(&format!("warning: {warning}"));
+    }
+
+    /// The partitions of other consumers in which the group has not reached the end.
+    fn unread_partitions(&mut self) -> Result<Vec<u32>, Error> {
+        let held: HashSet<u32> = self.consumer.assignment().iter().map(|it| it.1).collect();
+        let mut partitions = self.ends.iter().flat_map(BTreeMap::keys);
+        if partitions.all(|partition| held.contains(partition)) {
+            return Ok(Vec::new());
+        }
+        let mut unread = Vec::new();
+        for row in self.admin.committed(self.name, self.run.topic)? {
+            let is_behind = row.lag > 0 && !held.contains(&row.partition);
+            if is_behind && self.has_unread(row.partition, None, Some(&row))? {
+                unread.push(row.partition);
+            }
+        }
+        Ok(unread)
     }
 
     /// Tells a consumer that got no partition why.
@@ -383,24 +438,34 @@ impl Member<'_, '_> {
         let committed = self.admin.committed(self.name, self.run.topic)?;
         let committed: HashMap<_, _> = committed.iter().map(|row| (row.partition, row)).collect();
         for &(partition, position) in open {
-            let row = committed.get(&partition);
-            let position = position.or_else(|| row.and_then(|row| row.offset));
-            let from = match (position, self.start) {
-                (Some(position), _) => OffsetSpec::Offset(position),
-                (None, StartAt::Earliest) => OffsetSpec::Earliest,
-                (None, StartAt::Latest) => OffsetSpec::Latest,
-            };
-            // A log that lost its end in a power cut may never reach it again.
-            let latest = row.map_or(i64::MAX, |row| row.latest);
-            match self.admin.resolve(self.run.topic, partition, from) {
-                Ok(next) if next >= self.end_of(partition).min(latest) => {}
-                Err(error) if error.is_offline() => {}
-                Ok(_) => return Ok(false),
-                // It is told where the group goes on instead.
-                Err(error) if error.is_refusal(ErrorCode::OffsetOutOfRange) => return Ok(false),
-                Err(error) => return Err(error),
+            if self.has_unread(partition, position, committed.get(&partition).copied())? {
+                return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Whether a partition has a record between `position`, or else the group's, and its end.
+    fn has_unread(
+        &mut self,
+        partition: u32,
+        position: Option<i64>,
+        row: Option<&Committed>,
+    ) -> Result<bool, Error> {
+        let position = position.or_else(|| row.and_then(|row| row.offset));
+        let from = match (position, self.start) {
+            (Some(position), _) => OffsetSpec::Offset(position),
+            (None, StartAt::Earliest) => OffsetSpec::Earliest,
+            (None, StartAt::Latest) => OffsetSpec::Latest,
+        };
+        // A log that lost its end in a power cut may never reach it again.
+        let latest = row.map_or(i64::MAX, |row| row.latest);
+        match self.admin.resolve(self.run.topic, partition, from) {
+            Ok(next) => Ok(next < self.end_of(partition).min(latest)),
+            Err(error) if error.is_offline() => Ok(false),
+            // It is told where the group goes on instead.
+            Err(error) if error.is_refusal(ErrorCode::OffsetOutOfRange) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 }
