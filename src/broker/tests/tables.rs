@@ -98,7 +98,7 @@ fn a_copy_that_cannot_fit_takes_no_room() {
         rig.broker.tick(&rig.clock);
         assert!(rig.broker.store.logs.disk_room() > 21 * MIB);
     }
-    assert_eq!(rig.broker.store.upkeep.cleaner.runs, 1);
+    assert_eq!(rig.broker.store.upkeep.cleaner.metrics.runs, 1);
     assert_eq!((records(rig), rig.stat("uncleanable_partitions")), (129, 0));
     assert_eq!(rig.files("/data/t-0", ".cleaned"), [""; 0]);
 

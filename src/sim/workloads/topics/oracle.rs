@@ -12,6 +12,8 @@ pub(super) const RING_BYTES: usize = 8000;
 
 /// No segment of the ring is larger.
 const RING_SEGMENT_BYTES: usize = 5000;
+/// The default of `log.retention.check.interval.ms`.
+const CHECK_MS: i64 = 300_000;
 /// An audit follows its retention check within this time.
 const SLACK_MS: i64 = 60_000;
 
@@ -61,6 +63,17 @@ fn least_bytes(records: &[Record]) -> usize {
 
 fn most_bytes(records: &[Record]) -> usize {
     least_bytes(records) + records.len() * RECORD_OVERHEAD
+}
+
+/// The latest deletion after a record's arrival that the retention guide promises.
+fn longest_stay_ms(policy: Policy, has_late_records: bool) -> i64 {
+    let stay_ms = match policy {
+        Policy::Day => 2 * DAY_MS,
+        Policy::BrokerDefault if has_late_records => 3 * WEEK_MS,
+        Policy::BrokerDefault => 2 * WEEK_MS,
+        Policy::Permanent | Policy::Ring | Policy::Table => return i64::MAX,
+    };
+    stay_ms + 2 * CHECK_MS
 }
 
 pub(super) struct Oracle {
@@ -209,6 +222,15 @@ impl Oracle {
                     || !self.has_expired(policy, self.last_timestamp(policy), now_ms),
                 "{policy:?} keeps only expired records"
             );
+            let is_late = |record: &Record| record.sent_ms - record.timestamp > SLACK_MS;
+            let stay_ms = longest_stay_ms(policy, topic.records.iter().any(is_late));
+            let has_limit = policy != Policy::BrokerDefault || now_ms >= self.week_from_ms;
+            if let Some(oldest) = topic.records.first().filter(|_| has_limit) {
+                assert!(
+                    now_ms - oldest.sent_ms <= stay_ms,
+                    "{policy:?} still has {oldest:?} at {now_ms}"
+                );
+            }
         }
         let ring = least_bytes(&self.topics[Policy::Ring as usize].records);
         assert!(ring <= RING_BYTES + RING_SEGMENT_BYTES, "a ring of {ring}");
