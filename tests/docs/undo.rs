@@ -134,6 +134,23 @@ impl Site {
             .to_owned()
     }
 
+    /// Returns a second, in Unix time, whose point has this end of a partition.
+    #[cfg(target_os = "linux")]
+    fn wait_for_point(&self, end: &str) -> String {
+        let deadline = Instant::now() + Duration::from_mins(1);
+        loop {
+            let second = self.sh("date +%s").trim().to_owned();
+            let ends = self.sh(&format!(
+                "mini-broker restore store probe --at $(date -ud @{second} +%FT%T) || true; rm -rf probe"
+            ));
+            if ends.split_whitespace().any(|word| word == end) {
+                return second;
+            }
+            assert!(Instant::now() < deadline, "{ends}");
+            pause();
+        }
+    }
+
     /// Steps 1 to 3.
     fn start_second(&mut self, time: &str) {
         self.sh(&commands("1.").replace("2026-12-28 09:30:14", time));
@@ -193,14 +210,58 @@ fn a_deleted_topic_that_its_producer_has_recreated_gets_every_record_back_once()
 #[test]
 fn a_trimmed_topic_gets_every_record_back_once() {
     check_recovery("mini-broker topics trim orders/1 --before 10", |site| {
-        for partition in 0..3 {
-            let end = site
-                .records(&format!("orders/{partition} -b 127.0.0.1:9093"))
-                .len();
-            let place = format!("orders/{partition} --from {end}");
-            site.sh(&commands("## A trim").replace("orders/0 --from 1200", &place));
-        }
+        let steps = commands("## A trim");
+        site.sh(steps.split_once("    done\n").unwrap().1);
     });
+}
+
+/// The guide's loop needs GNU `date`.
+#[cfg(target_os = "linux")]
+#[test]
+fn records_that_came_and_went_are_found_in_later_points_or_reported_as_missing() {
+    let (mut site, _) = Site::start();
+    let time = site.wait_for_backup();
+    let expire = "mini-broker topics trim orders --before latest";
+    let append = |site: &Site, value: &str| {
+        site.sh(&format!("echo {value} | mini-broker produce orders/0"));
+        site.records("orders/0")
+    };
+    let mut expected = site.records("orders");
+    let end = site.records("orders/0").len();
+    let (data, store) = (site.live.data_dir.clone(), site.dir.path().join("store"));
+    let flags = [
+        "--backup",
+        store.to_str().unwrap(),
+        "--backup-every",
+        "100ms",
+    ];
+    let mut seconds = Vec::new();
+    // No point gets this record.
+    assert!(site.live.stop().success());
+    site.live = Server::start(&data, &[]);
+    append(&site, "lost");
+    site.sh(expire);
+    assert!(site.live.stop().success());
+    site.live = Server::start(&data, &flags);
+    for (value, offset) in [("first", end + 1), ("second", end + 2)] {
+        expected.extend(append(&site, value));
+        seconds.push(site.wait_for_point(&format!("orders/0={}", offset + 1)));
+        site.sh(expire);
+    }
+    expected.extend(append(&site, "live"));
+    expected.sort();
+
+    site.start_second(&time);
+    let steps = commands("## A trim");
+    let every_interval = "$(seq $(date -ud '2026-12-28 09:30:14' +%s) 120 $(date +%s))";
+    let output = site.sh(&steps.replace(every_interval, &seconds.join(" ")));
+    let missing: Vec<_> = output
+        .lines()
+        .filter(|it| it.starts_with("missing"))
+        .collect();
+    assert_eq!(missing, [format!("missing: 0 {end} {end}")]);
+    site.sh(&commands("6."));
+    assert_eq!(site.records("orders"), expected);
 }
 
 #[test]
