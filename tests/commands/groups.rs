@@ -194,7 +194,9 @@ fn partitions_of_other_members_are_not_waited_for() {
     other.poll(PATIENCE).unwrap();
     assert_eq!(other.assignment().len(), 2);
     let consume = ["consume", "t", "--group", "g", "--as", "tsv"];
-    let first = ended(spawn(&broker, &consume)).good();
+    let first = ended(spawn(&broker, &consume));
+    assert_eq!(first.code, 0, "{first:?}");
+    let first = first.text();
     assert_eq!(
         offsets(&first).len(),
         1,
