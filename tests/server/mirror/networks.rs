@@ -117,9 +117,9 @@ fn a_follower_waits_for_a_missing_topic_without_a_refused_request() {
         produce(&pair.source, topic, 0..1);
         let consume = format!("consume {topic} --follow --count 1 --timeout 120000");
         run(&pair.target, &consume);
+        let status = run(&pair.source, "status");
+        assert!(!status.contains("there is no topic"), "{status}");
     }
-    let status = run(&pair.source, "status");
-    assert!(!status.contains("there is no topic"), "{status}");
 }
 
 #[test]
