@@ -82,7 +82,9 @@ impl<F: Fs> Store<F> {
             let mut lowered = self.startup_in_force().lowered(stored, &carried.earlier);
             lowered.retain(|it| !self.defaults_by_source.is_set_at_runtime(it.name));
             self.stored_settings.omitted = self.startup_in_force().omitted(stored, now.wall_ms);
-            self.upkeep.retention.set_lowered_limits(lowered, &carried, now);
+            self.upkeep
+                .retention
+                .set_lowered_limits(lowered, &carried, now);
             self.stored_settings
                 .update_deletion_defaults(&mut self.logs);
             if let Some(warning) = self.omitted_settings_warning(now) {

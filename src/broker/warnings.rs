@@ -43,7 +43,10 @@ impl<F: Fs> Broker<F> {
             ),
             (
                 "retention_lowered",
-                self.store.upkeep.retention.lowered_limits_warning(&self.store.logs, now),
+                self.store
+                    .upkeep
+                    .retention
+                    .lowered_limits_warning(&self.store.logs, now),
             ),
             (
                 "retention_total",

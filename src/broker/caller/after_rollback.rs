@@ -41,7 +41,8 @@ impl<'a, F: Fs> AfterRollback<'a, F> {
     /// Whether to refuse the producer's commit of offsets that may be positions in lost records.
     pub(super) fn refuse_producer(&mut self, id: &str, group: &str, subscribes: bool) -> bool {
         let application = self.identity.application_key(group);
-        self.rollback.refuse_producer(self.logs, id, application, subscribes)
+        self.rollback
+            .refuse_producer(self.logs, id, application, subscribes)
     }
 
     /// A group without a committed offset has been allowed to start at `offset`.
@@ -65,7 +66,8 @@ impl<'a, F: Fs> AfterRollback<'a, F> {
     /// The caller is a member that has found no committed offset in these partitions.
     pub(super) fn expect_lookups(&mut self, group: &str, partitions: &[(&str, u32)]) {
         let (client, now) = (self.identity.client_key(), self.now);
-        self.rollback.expect_lookups(self.logs, group, client, partitions, now);
+        self.rollback
+            .expect_lookups(self.logs, group, client, partitions, now);
     }
 
     pub(super) fn note_offset_lookup(&mut self, target: Target<'_>, end: Option<i64>) {

@@ -20,9 +20,9 @@ use crate::auth::{Operation, Policy, Resource};
 use crate::broker::diagnosis::Observer;
 use crate::broker::faults::Delay;
 use crate::broker::groups::Groups;
+use crate::broker::logs::registry::Topics;
 use crate::broker::read::reader::{Reader, ResponseMemory};
 use crate::broker::refusals::Refusals;
-use crate::broker::logs::registry::Topics;
 use crate::broker::security::logins::Logins;
 use crate::broker::security::passwords::Passwords;
 use crate::broker::stats::Stats;
@@ -322,6 +322,8 @@ impl<F: Fs> Caller<'_, F> {
         self.check_admitted()?;
         let stretch = crate::api::Stretch::new(offsets, u64::MAX, READ_BYTES);
         let (reader, store) = (Reader::new(self.connection()), &mut self.broker.store);
-        store.logs.browse_uncounted(reader, TARGET, stretch, |_| true)
+        store
+            .logs
+            .browse_uncounted(reader, TARGET, stretch, |_| true)
     }
 }

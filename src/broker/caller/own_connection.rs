@@ -78,7 +78,10 @@ impl<F: Fs> OwnConnection<'_, F> {
     #[inline]
     pub(super) fn note_jumps(self, changes: &[(usize, Option<FetchPart>)]) -> bool {
         let store = &mut self.broker.store;
-        store.readers.jumps.note_jumps(&store.logs, self.id, changes, self.now.mono)
+        store
+            .readers
+            .jumps
+            .note_jumps(&store.logs, self.id, changes, self.now.mono)
     }
 
     /// Returns the response to a join or sync. Without one, the connection waits for

@@ -68,7 +68,10 @@ impl<'a, F: Fs> OwnRead<'a, F> {
 
     /// See [`Broker::tail_position`].
     pub(crate) fn tail_position(self) -> Option<(PartitionKey, u32, i64)> {
-        self.broker.store.readers.next_of_tail(&self.broker.store.logs, self.reader)
+        self.broker
+            .store
+            .readers
+            .next_of_tail(&self.broker.store.logs, self.reader)
     }
 
     /// Advances a tail past the `lines` that were encoded for another one. Returns false if they
@@ -78,7 +81,9 @@ impl<'a, F: Fs> OwnRead<'a, F> {
         let fits = reader.within_quota(bytes) == bytes && reader.admits(bytes);
         if fits {
             let store = &mut self.broker.store;
-            store.readers.skip_tail(&mut store.logs, reader.connection, number, to, payload);
+            store
+                .readers
+                .skip_tail(&mut store.logs, reader.connection, number, to, payload);
         }
         fits
     }
@@ -91,10 +96,15 @@ impl<'a, F: Fs> OwnRead<'a, F> {
         options: FetchOptions,
     ) -> Option<SlotResults> {
         let store = &mut self.broker.store;
-        store.readers.start_fetch(&mut store.logs, self.reader, changes, options, self.now)
+        store
+            .readers
+            .start_fetch(&mut store.logs, self.reader, changes, options, self.now)
     }
 
     pub(crate) fn poll_fetch(self) -> Option<SlotResults> {
-        self.broker.store.readers.poll_fetch(&mut self.broker.store.logs, self.reader, self.now)
+        self.broker
+            .store
+            .readers
+            .poll_fetch(&mut self.broker.store.logs, self.reader, self.now)
     }
 }

@@ -135,7 +135,12 @@ impl<F: Fs> Caller<'_, F> {
         };
         let now = self.now();
         self.if_allowed(Describe, Topic(target.topic))
-            .is_none_or(|broker| broker.store.logs.preload_segments(target, time, budget, now))
+            .is_none_or(|broker| {
+                broker
+                    .store
+                    .logs
+                    .preload_segments(target, time, budget, now)
+            })
     }
 
     /// Executes a request whose response is immediate.

@@ -294,7 +294,12 @@ impl Retention {
     }
 
     /// What the total limit finds after the topics' own rules, as they were before `limits`.
-    fn unexpired_bytes<F: Fs>(&self, logs: &mut Logs<F>, limits: &[Lowered], now: Now) -> Vec<TopicBytes> {
+    fn unexpired_bytes<F: Fs>(
+        &self,
+        logs: &mut Logs<F>,
+        limits: &[Lowered],
+        now: Now,
+    ) -> Vec<TopicBytes> {
         let spared = logs.spared_topics();
         let defaults = logs
             .in_force_for_deletion(None)
@@ -375,7 +380,11 @@ impl Retention {
         Some(age_ms.max(0))
     }
 
-    pub(in crate::broker) fn lowered_limits_warning<F: Fs>(&self, logs: &Logs<F>, now: Now) -> Option<String> {
+    pub(in crate::broker) fn lowered_limits_warning<F: Fs>(
+        &self,
+        logs: &Logs<F>,
+        now: Now,
+    ) -> Option<String> {
         let state = &self.lowered;
         let elapsed_ms = self.since_lowered_deletion_ms(logs, now);
         if state.limits.is_empty() || elapsed_ms > Some(AFTERMATH_MS) {

@@ -125,7 +125,12 @@ impl Retention {
     }
 
     /// Records the limits that this start has lowered, for their warning.
-    pub(in crate::broker) fn set_lowered_limits(&mut self, limits: Vec<Lowered>, carried: &CarriedLimits, now: Now) {
+    pub(in crate::broker) fn set_lowered_limits(
+        &mut self,
+        limits: Vec<Lowered>,
+        carried: &CarriedLimits,
+        now: Now,
+    ) {
         self.lowered = LoweredLimits::new(limits, carried, now);
     }
 
