@@ -8,13 +8,26 @@
 //!
 //! A snapshot goes through two steps:
 //!
-//! 1. It is *taken*: the state is serialized and queued in memory. That happens after a roll, after
-//!    recovery, every 64 MiB of batches, and when the broker requests it.
+//! 1. It is *taken*: the state is serialized and queued in memory. That happens after a roll, every
+//!    64 MiB of batches, after startup has replayed a sealed segment, and on the broker's request.
 //! 2. It is *written* to the file `producers` in the background, but only once the log is durable
 //!    up to the snapshot's offset. So a crash never leaves a snapshot that is ahead of the log.
 //!
 //! A clean shutdown drops the queued snapshots, and writes one for the log end offset: see
 //! [`ProducerState::stage`] and [`ProducerState::close`].
+//!
+//! Three fields of [`Snapshots`] lead to the next snapshot:
+//!
+//! | Field | Meaning | Reset when |
+//! |---|---|---|
+//! | `bytes` | the size of the batches since the last snapshot | a snapshot is taken |
+//! | `is_stale` | the log asks the broker for a snapshot, whatever `bytes` is | it is requested |
+//! | `is_due` | a snapshot is requested, and waits until the log is durable | it is taken |
+//!
+//! `bytes` is also the dirty flag: `is_outdated()` means `bytes > 0`, and `mark_outdated()` raises
+//! it to 1 for a change that no batch made. The broker calls [`Log::request_snapshot`] for one log
+//! at a time: first for those with the most `bytes`, to shorten the next startup, then for stale
+//! ones.
 
 use std::path::Path;
 
@@ -38,8 +51,7 @@ const RECOVERED_MIN: usize = 64;
 /// A view of a [`Log`] that can change its producers and their snapshots, and only reads the rest.
 pub(crate) struct ProducerState<'a, F: Fs> {
     producers: &'a mut Producers,
-    /// The queue of snapshots. `snapshots.bytes` counts the bytes of batches that were written
-    /// since the newest one was taken, which a startup would have to replay.
+    /// The queue of snapshots, and the three fields described above.
     snapshots: &'a mut Snapshots,
     context: &'a LogContext<F>,
     dir: &'a Path,
@@ -104,8 +116,8 @@ impl<F: Fs> ProducerState<'_, F> {
         if self.producers.len() < count {
             // Make the removal final, or the next failed write would revert it.
             self.producers.confirm();
-            // The file still lists the expired producers. `is_stale` has the broker request a
-            // snapshot soon, and `mark_outdated` has it taken even if no producer is left.
+            // The file still lists the expired producers, so ask for a snapshot. Set the dirty flag
+            // too, or `take_snapshot` would skip a log that has no producer left.
             self.snapshots.is_stale = true;
             self.snapshots.mark_outdated();
         }
@@ -177,8 +189,9 @@ impl<F: Fs> ProducerState<'_, F> {
     pub(in crate::storage) fn snapshot_after_recovery(&mut self) {
         let replayed_bytes = self.snapshots.bytes;
         self.take_snapshot(self.marks.next());
-        // Taking a snapshot resets the count, although this one is only queued. Restore it, so that
-        // the broker, which chooses logs by this count, has the snapshot written.
+        // Taking the snapshot has reset `bytes`, but only `store_if_due` starts its write, and an
+        // idle log may not get there. With `bytes` restored, the broker still sees that a startup
+        // would replay much, and requests a snapshot, which calls `store_if_due`.
         self.snapshots.bytes = replayed_bytes;
     }
 
@@ -229,8 +242,10 @@ impl<F: Fs> ProducerState<'_, F> {
         if !self.health.takes_appends() || self.has_lost_txn_outcome() {
             return false;
         }
-        let is_file_outdated = self.snapshots.discard_queued();
-        if !is_file_outdated {
+        // `discard_queued` waits for a running write, empties the queue, and resets `bytes` and
+        // `is_due`. It returns whether any of the three showed that the file is behind the log.
+        let needs_snapshot = self.snapshots.discard_queued();
+        if !needs_snapshot {
             return false;
         }
         let staged = write_temporary(
@@ -240,7 +255,7 @@ impl<F: Fs> ProducerState<'_, F> {
         );
         self.snapshots.is_staged = staged.is_ok();
         if staged.is_err() {
-            // This makes `close` try again, and log the failure.
+            // Set the dirty flag again, so that `close` retries, and logs a failure.
             self.snapshots.mark_outdated();
         }
         staged.is_ok()
@@ -259,14 +274,17 @@ impl<F: Fs> ProducerState<'_, F> {
                 return;
             }
         }
-        let is_file_outdated = self.snapshots.discard_queued();
-        if is_file_outdated || is_staged {
+        // After `stage`, `discard_queued` returns false, although the file is still the old one.
+        let needs_snapshot = self.snapshots.discard_queued();
+        if needs_snapshot || is_staged {
             // A failure is already logged, and only makes the next startup replay more.
             drop(self.write_snapshot_now());
         }
     }
 
     /// Queues a snapshot of the current state, which covers the batches below the offset `end`.
+    /// Skips a log that is unchanged and knows no producer or transaction, and one that has a
+    /// transaction in doubt.
     fn take_snapshot(&mut self, end: i64) {
         let has_something_to_store = self.snapshots.is_outdated() || !self.producers.is_empty();
         if has_something_to_store && !self.has_lost_txn_outcome() {

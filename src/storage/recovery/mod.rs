@@ -7,9 +7,9 @@
 //! - After a clean shutdown, only the end of the active segment is read.
 //! - After a crash, every batch from the recovery point on is checked.
 //! - Bytes that may be a torn write are copied to a `.torn` file and truncated. Those are invalid
-//!   bytes that no intact batch follows, and everything from a sector on that a power cut left
-//!   unwritten. If they were below the recovery point, as when the disk damages the last batch,
-//!   their offsets are also reported as lost.
+//!   bytes that no intact batch follows or, if a power cut left a sector unwritten, everything from
+//!   that sector on. If they were below the recovery point, as when the disk damages the last
+//!   batch, their offsets are also reported as lost.
 //! - Other damage stays in place and is reported. Only `mini-broker repair` removes it.
 //! - The offset of a durable record is never assigned again.
 //!
@@ -23,16 +23,16 @@
 //! | `indexes.rs` | finds where a scan starts, and rebuilds the indexes from there |
 //! | `gaps.rs` | records missing offsets, and truncates sealed segments |
 //! | `producers.rs`, `replay.rs` | restore the state of producers and transactions |
+//! | `txn_audit.rs` | finds the outcomes of transactions that damage has hit, also for `repair` |
 //! | `../log/torn_end.rs` | truncates the active segment |
 //!
 //! `Opening::run` has two callers. At startup, `open.rs` calls it after replaying the journal into
 //! the segments. While the broker runs, `reopen.rs` calls it for a log that found the disk full.
-//! The remaining files are not part of opening a log:
+//! The remaining files have other jobs:
 //!
 //! | File | Job |
 //! |---|---|
 //! | `txn_rebuild.rs` | rebuilds a transaction index while the broker runs |
-//! | `txn_audit.rs` | finds the outcomes of transactions that damage has hit |
 //! | `upgrade.rs` | makes one-time passes over the files of older releases |
 //! | `repair/` | removes damage from a partition that no broker has open |
 //! | `copy.rs`, `prefix.rs` | check and index the copies of backups and standbys |
@@ -120,7 +120,8 @@ struct Opening<'o, F: Fs> {
 
     /// The offset below which the log is known to be synced, or 0 if that is unknown.
     recovery_point: i64,
-    /// What is known about the records above the recovery point.
+    /// How much of the log was synced before the broker stopped. Missing records are damage only if
+    /// they may have been synced.
     synced: Synced,
     /// The lowest possible log end offset. The offsets below it are known to have been assigned, so
     /// appends continue here even if the files have lost those records.

@@ -30,7 +30,7 @@ use crate::storage::log::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX, Seq
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file};
 
 /// How many of the newest sealed segments are checked for Kafka batches if there is no snapshot.
-/// Every roll after such a batch writes a snapshot, so older segments are unlikely to matter.
+/// A roll after such a batch normally leaves a snapshot, so older segments are unlikely to matter.
 const CHECKED_SEGMENTS_MAX: usize = 100;
 
 impl<F: Fs> Opening<'_, F> {
@@ -74,7 +74,7 @@ impl<F: Fs> Opening<'_, F> {
         Ok(false)
     }
 
-    /// Loads the snapshot, and replays the batches after it. After a clean shutdown there are none.
+    /// Loads the snapshot, and replays the batches after it. A clean shutdown normally leaves none.
     ///
     /// Fails if the log cannot be read, because readers could then see aborted records. Also fails
     /// if reading the snapshot meets a temporary error, such as a lack of file descriptors.
@@ -103,8 +103,9 @@ impl<F: Fs> Opening<'_, F> {
         }
         if indexed_end.is_none() {
             log.producers.transactions = Transactions::default();
+            // An index file, even an empty one, shows that the partition has had transactions.
             log.producers.transactions.is_used = has_txn_index;
-            // The next shutdown must write a snapshot, even if no batch is replayed.
+            // Set the dirty flag, so that shutdown writes a snapshot even if no batch is replayed.
             log.snapshots.mark_outdated();
         }
         log.snapshots.stored = snapshot_end.unwrap_or(0);
@@ -127,11 +128,14 @@ impl<F: Fs> Opening<'_, F> {
         }
         // The replay may have brought back producers that were evicted, so apply their limit.
         log.producer_state().count_recovered();
-        // A replayed producer counts as last seen at its segment's last append. Without a new
-        // snapshot, every crash would move that time forward, and delay the producer's expiry.
+        // Ask the broker for a snapshot if producers are known and the dirty flag is set, by the
+        // replay or above. A replayed producer counts as last seen at its segment's last append, so
+        // without a snapshot each crash would move that time forward, and delay the expiry.
         log.snapshots.is_stale = log.snapshots.is_outdated() && log.producer_count() > 0;
+        // Forget the aborts whose records retention or compaction has removed.
         log.drop_obsolete_aborts();
-        // Retention may delete the replayed sealed segments next, so save what was read from them.
+        // The broker's request comes later, and retention may delete the replayed sealed segments
+        // before it. So queue a snapshot now: retention waits until that one is written.
         let has_replayed_sealed = replay_from < log.segments.active.base;
         if has_replayed_sealed && log.marks.is_durable() && may_write {
             log.producer_state().snapshot_after_recovery();
@@ -151,8 +155,8 @@ impl<F: Fs> Opening<'_, F> {
                 path(base).display()
             );
         }
-        // A partition that was copied from Kafka may have transaction indexes of which the snapshot
-        // of an older release knows nothing.
+        // Index files exist, but the snapshot knows of no transaction. That happens if the
+        // partition was copied from Kafka, and an older release wrote the snapshot.
         let has_unknown_indexes = has_txn_index && !transactions.is_used;
         loaded.is_ok() && !has_unknown_indexes
     }
@@ -192,7 +196,10 @@ impl<F: Fs> Opening<'_, F> {
                         }
                     }
                     Replayed::Lost(bad) => {
+                        // Note that the damage may hide transactions (`may_hide_transactions`).
                         transactions.skipped = Some(bad.offset);
+                        // Only an open transaction can have lost its marker here. Other damage is
+                        // left for the segment scan or a read to report.
                         if !transactions.open().is_empty() {
                             damaged.push(bad);
                             transactions.replay_lost(log, base, &bad, &mut cached_audit)?;
@@ -206,7 +213,7 @@ impl<F: Fs> Opening<'_, F> {
                 drop(log.report_damage(base, bad.position, bad.offset, bad.next_offset));
             }
             match replayed_bytes {
-                // This counts the bytes that no snapshot covers.
+                // The next startup would replay these bytes again. This also sets the dirty flag.
                 Ok(bytes) => log.snapshots.bytes += bytes,
                 Err(error) => result = Err(error),
             }
@@ -221,10 +228,15 @@ impl<F: Fs> Opening<'_, F> {
         let Some(sequence) = Sequence::of(head) else {
             return;
         };
+        // A batch without sequence numbers, such as a marker, counts only if its producer is known
+        // and has no newer epoch.
         if !producers.tracks(&sequence) {
             return;
         }
-        // The time of this append is unknown, so estimate it as for the whole segment.
+        // The time of this append is unknown, so the segment's last append stands in for it. That
+        // may be a file time, which a restore can have set to anything. If it is so early that the
+        // broker would have rejected the batch's timestamp as too far ahead, `last_append_by_file`
+        // returns that timestamp instead, unless it is too far ahead even now.
         let (newest, now_ms) = (head.max_timestamp, self.now_ms);
         let estimate =
             last_append_by_file(Some(last_append_ms), Some(newest), &self.config, now_ms);

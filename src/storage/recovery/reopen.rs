@@ -43,8 +43,15 @@ impl<F: Fs> Log<F> {
         reopened
     }
 
-    /// The end of the log without the refused records. It is the end of what is written, unless the
-    /// log has failed.
+    /// The end of the log without the refused records. It is the end of what is written, unless a
+    /// sync or a rollback has failed. Then it is the end of what may have been acknowledged:
+    ///
+    /// | Policy | End |
+    /// |---|---|
+    /// | `fsync=always` | the durable end |
+    /// | any other | the high watermark (`published`), or the durable end if that is higher |
+    ///
+    /// A [`Mark`] gives a place both as an offset, and as a segment (`base`) and a byte position.
     pub(crate) fn accepted_end(&self) -> Mark {
         let (durable, written) = (self.marks.durable(), self.marks.written());
         if !self.has_failed() {
@@ -93,7 +100,8 @@ impl<F: Fs> Log<F> {
     /// Removes everything after `end` from the files: refused records, and the segments that a
     /// failed roll or append has created and could not remove.
     fn remove_refused(&mut self, end: Mark) -> io::Result<()> {
-        // If `end` is in a sealed segment, shorten that segment for readers too.
+        // If `end` is in a sealed segment, record its new size, so that readers stop there too.
+        // `forget` drops the segment's cached files.
         if end.base < self.segments.active.base {
             let last_append_ms = self.segments.active.last_append_ms;
             self.context.handles.forget(self.id, end.base);
@@ -201,20 +209,23 @@ fn replace_with_recovered<F: Fs>(old: &mut Log<F>, now_ms: i64) -> Result<bool, 
     new.epochs = std::mem::take(&mut old.epochs);
     // Responses may still be sent from files that the old log has opened.
     new.segments.take_over_in_use(&mut old.segments);
-    // A producer whose batches were refused must send those again before any later one.
+    // Recovery does not know a producer whose only batches were refused, and would accept any
+    // sequence number from it. Make it send those batches again before any later one.
     let first_refused = old.accepted_end().offset;
     new.producers.await_refused(&old.producers, first_refused);
-    // After a restore or a loss of unsynced writes, startup let the producers resume. Recovery has
-    // just rebuilt their state, so repeat that.
+    // After a restore from a backup or a loss of unsynced writes, producers may be ahead of the
+    // log, and each may skip the lost sequence numbers once. If the batch that did so was refused,
+    // the files do not show it, so copy that from the old log.
     if let Some(offset) = new.rollback_offset() {
         new.producers
             .resume_again(&old.producers, first_refused, offset);
     }
-    // If records are lost, the `SYNC` command fails from now on, so the partition must not look
-    // healthy.
+    // Any damage that recovery found counts as a loss, unless the log was offline. The `SYNC`
+    // command then fails from now on, so the partition must not look healthy.
     let has_lost = high_watermark.is_some() && report.damaged > 0;
     new.health.is_damaged |= old.health.is_damaged || has_lost;
-    // Recovery may have truncated transaction markers that the old log wrote.
+    // If damage may hide transactions, keep expecting the markers that the old log expected:
+    // recovery may have truncated those that it wrote.
     new.expect_markers_of(old);
     *old = new;
     Ok(has_lost)

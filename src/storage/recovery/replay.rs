@@ -125,6 +125,7 @@ impl Transactions {
     ) {
         if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
             self.apply(event);
+            // A transaction whose marker is durable no longer holds back the last stable offset.
             self.publish(log.marks.durable().offset);
             if log.health.may_change_files() {
                 self.write_indexes(&log.context, &log.dir);

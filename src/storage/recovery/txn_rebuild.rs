@@ -3,7 +3,7 @@
 //! A segment's `.txnindex` file lists the transactions that were aborted in it, which
 //! `read_committed` fetches need. The file is read in *pages* of entries, and memory holds a
 //! summary of each page with its offsets and checksum. A read that finds a wrong checksum requests
-//! a rebuild.
+//! a rebuild. The newest entries are still in a buffer in memory, so they need no rebuild.
 //!
 //! The rebuild replays the log's batches into a separate [`Transactions`], which writes the file
 //! again. It works in slices, so as not to block the event loop. The old summaries stay in use
@@ -80,10 +80,11 @@ impl<F: Fs> Log<F> {
                 transactions.damaged_index.set(Some(base));
                 transactions.rebuild = Some((rebuild.next, rebuild.replayed));
             }
-            // The rebuild is complete: switch to the new pages, and write their last entries.
+            // The rebuild is complete: switch to the new pages, and keep the old buffer.
             Ok(()) => {
                 let mut replayed = rebuild.replayed;
                 index.replace_pages(replayed.indexes.remove(&base).unwrap_or_default());
+                // Keep the note of skipped damage, and queue this index for `write_indexes`.
                 transactions.skipped = transactions.skipped.or(replayed.skipped);
                 transactions.due.push(base);
                 if self.health.may_change_files() {
@@ -124,8 +125,10 @@ impl Rebuild {
                     replayed.replay(log, base, head, batch);
                 }
                 if head.base_offset < base {
-                    // An abort in an earlier segment belongs to that segment's index, not to this
-                    // one.
+                    // This batch of an earlier segment was replayed only to learn which
+                    // transactions are open. If it was an abort, `replay` has added it to the index
+                    // of `base`, so drop it. It cannot have reached the file: one entry does not
+                    // fill the buffer.
                     replayed.indexes.clear();
                 }
                 let next_offset = head.last_offset() + 1;
@@ -135,8 +138,9 @@ impl Rebuild {
                 reached = next_offset;
                 Ok(ControlFlow::Break(()))
             }
-            // Lost offsets are harmless here if they lie after the index, or no transaction is
-            // open.
+            // Lost offsets that lie after the index, or where no transaction is open, held no
+            // marker that this replay waits for. They may have held a whole aborted transaction,
+            // which `check_complete` looks for. `skipped` notes that damage may hide transactions.
             Replayed::Lost(bad) if bad.offset >= end || replayed.open().is_empty() => {
                 replayed.skipped = Some(bad.offset);
                 Ok(ControlFlow::Continue(()))
@@ -159,9 +163,13 @@ impl Rebuild {
             return Ok(());
         };
         let rebuilt = self.replayed.indexes.get(&self.base);
-        let has_fewer_aborts = rebuilt.map_or(0, TxnIndex::file_bytes) < old.written_bytes();
+        // Entries have a fixed size, so bytes compare as counts do. All new entries count, written
+        // or not. The old index's buffered entries do not, because the replay ends before them.
+        let all_new_bytes = rebuilt.map_or(0, TxnIndex::file_bytes);
+        let has_fewer_aborts = all_new_bytes < old.written_bytes();
         let is_start_deleted = old.replay_from < log.segments.first_base();
-        let may_have_gaps = log.config.cleanup.compacts() || log.cleaned.is_there();
+        let was_compacted_or_repaired = log.cleaned.is_there();
+        let may_have_gaps = log.config.cleanup.compacts() || was_compacted_or_repaired;
         if has_fewer_aborts && !is_start_deleted && !may_have_gaps {
             return Err(log
                 .txn_indexes()

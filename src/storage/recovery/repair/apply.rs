@@ -48,17 +48,18 @@ pub fn apply<F: Fs>(
     if plan.goes_on_at.is_some() {
         make_directory(fs, dir)?;
     }
-    // Damaged manifests go first, because replacing a segment creates a manifest with the same
-    // name.
+    // The damaged manifests (`strange`) go first, because replacing a segment may create a manifest
+    // with the same name.
     let mut quarantined = quarantine_manifests(fs, dir, &plan.strange)?;
     if plan.has_bad_producers {
         remove_if_there(fs, &dir.join(PRODUCERS))?;
     }
     let mut cleaned = Cleaned::read(fs, dir);
     if plan.makes_gaps() {
-        // Readers skip a gap if the file `cleaned` says that the log was compacted or repaired, and
-        // does not mark the gap as a loss. The file must be durable before the first gap is, or an
-        // interrupted repair would leave a log that cannot be read past that gap.
+        // The file named `cleaned` (unrelated to the `.cleaned` suffix) tells readers about gaps.
+        // If it exists, they skip a gap, unless it lists that gap as a loss. So clear its losses,
+        // and write it. It must be durable before the first gap is, or an interrupted repair would
+        // leave a log that cannot be read past that gap.
         let had_losses = cleaned.accept_losses();
         let already_allows_gaps = cleaned.is_there();
         if had_losses || !already_allows_gaps {
@@ -71,6 +72,7 @@ pub fn apply<F: Fs>(
             quarantined.extend(replace_segment(fs, dir, segment)?);
         } else if segment.indexes_are_wrong {
             let path = segment_file(dir, segment.base, "log");
+            // This rebuilds the offset and time indexes from the `.log` file.
             sealed_indexes(fs, &segment.spec(dir)).map_err(Error::io("rebuild indexes", &path))?;
         }
     }
@@ -104,6 +106,7 @@ fn replace_segment<F: Fs>(
         }
         return Err(error);
     }
+    // Rename the new files into place, and delete the old ones, which now end in `.deleted`.
     replace::finish(fs, dir, &[segment.base])?;
     for old in replace::old_names(dir, &[segment.base]) {
         remove_if_there(fs, &old)?;
@@ -221,6 +224,7 @@ fn write_intact<F: Fs>(
             if segment.has_damage_at(position) {
                 continue;
             }
+            // Markers that were lost before this batch go in first, to keep the offsets in order.
             while let Some(loss) = losses.next_if(|loss| loss.offset < head.first_offset) {
                 restore_marker(&mut output, loss)?;
             }
@@ -277,6 +281,7 @@ fn restore_marker<F: Fs>(output: &mut Output<F>, loss: &Loss) -> io::Result<()> 
 
 /// Appends a batch to the new segment, and indexes it if an index entry is due.
 fn append<F: Fs>(output: &mut Output<F>, head: &EntryHead, batch: &[u8]) -> io::Result<()> {
+    // `note` adds the index entries for a batch that begins this far after the output's end.
     let bytes_after_output_end = 0;
     output.note(bytes_after_output_end, head, INTERVAL_BYTES);
     output.push(batch)

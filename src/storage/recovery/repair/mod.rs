@@ -7,12 +7,13 @@
 //!    `segment.rs` to scan each segment.
 //! 2. `apply.rs` carries the plan out.
 //!
-//! No byte is deleted. The intact batches of a damaged segment are copied to a new segment with new
-//! indexes, and the other bytes to `.damaged` files. Only then does the new segment replace the old
-//! one, as in compaction. A *manifest*, the file `<base>.replace`, is written before that step, so
-//! that startup can finish an interrupted replacement, as with Kafka's `.swap` files.
+//! No byte of a `.log` file is lost. The intact batches of a damaged segment are copied to a new
+//! segment with new indexes, and the other bytes to `.damaged` files. Only then does the new
+//! segment replace the old one, as in compaction. A *manifest*, the file `<base>.replace`, is
+//! written before that step, so that startup can finish an interrupted replacement, as with Kafka's
+//! `.swap` files.
 //!
-//! The plans are released types, so their fields keep their names, even if one is no longer used.
+//! The plans are part of the public API, so their fields keep their names, even an unused one.
 
 mod apply;
 mod plan;

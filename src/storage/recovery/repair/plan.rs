@@ -135,7 +135,8 @@ impl PartitionPlan {
                 }
             }
         }
-        // A transaction whose outcome is unknown concerns every segment that it spans.
+        // A transaction whose outcome is unknown concerns every segment that it spans. It is moved
+        // out only if the offsets that caused the doubt are among those that this repair gives up.
         for doubt in findings.in_doubt.into_values() {
             if lost.iter().any(|lost| doubt.is_caused_by(lost)) {
                 let Range { start, end } = doubt.offsets();
@@ -146,7 +147,7 @@ impl PartitionPlan {
                 }
             }
         }
-        // The faults are those of the transaction indexes, by base offset.
+        // `faults` lists the segments whose `.txnindex` file is wrong, by base offset.
         for base in findings.faults.into_keys() {
             let number = index_of_segment(segments, base);
             if let Some(segment) = segments.get_mut(number) {

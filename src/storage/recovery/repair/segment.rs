@@ -2,8 +2,9 @@
 //!
 //! Unlike startup, this scan reads the whole segment and decodes every record. It finds damaged
 //! ranges, invalid indexes, and *overlaps*: intact batches whose offsets belong to the next
-//! segment. A walk takes those batches for damage, but a repair must not remove them, because the
-//! next segment may be the one that does not belong to the log.
+//! segment. A `Walk`, which steps through the batches of a segment, takes those for damage. But a
+//! repair must not remove them, because the next segment may be the one that does not belong to the
+//! log.
 
 use std::io;
 use std::ops::Range;
@@ -43,13 +44,15 @@ impl SegmentPlan {
             end: base,
             ..Self::default()
         };
-        // In the last segment, the walk needs this to check the base offset of the final batch.
+        // No checksum or later batch confirms the base offset of the log's final batch, so the walk
+        // checks it against the recovery point.
         let is_last = upper == NO_NEXT_SEGMENT;
         let log_end = if is_last {
             LogEndEvidence::read(fs, dir, base, durable_end)
         } else {
             None
         };
+        // The bounds are the record format, and the offsets that a batch of this segment may have.
         let bounds = detect_bounds(&mut window, base, upper, &index)?;
         match bounds {
             Some(bounds) => plan.find_damage(&mut window, &index, bounds, log_end)?,
@@ -72,6 +75,7 @@ impl SegmentPlan {
         if is_sealed && size > 0 && !may_lack_index {
             // The whole `.log` file has just been read, so an error can only come from an index.
             let opened = SealedFiles::open_checked(fs, &plan.spec(dir));
+            // `Ok(None)` means that an index is missing or invalid.
             plan.indexes_are_wrong = !matches!(opened, Ok(Some(_)));
         }
         Ok(plan)
@@ -146,6 +150,7 @@ fn reaches_next_segment(
                     // In these formats no checksum covers the offset, so damage may have raised it.
                     // It is believed only if it directly continues the offsets of an intact batch.
                     Layout::V1 | Layout::V3 => follows_intact && head.first_offset == expected,
+                    // Here the checksum covers the offset.
                     Layout::V2 => true,
                 };
                 if is_offset_credible && head.first_offset >= bounds.upper {
