@@ -7,8 +7,10 @@
 //! | start marker | `start-<offset>`, in the partition | the base offset of the oldest segment |
 //!
 //! The first two files have one line for each partition. A wrong number in them could skip checks
-//! or delete records, so a number that the log contradicts is dropped. Retention renames the start
-//! marker before it deletes a segment, which tells a deleted segment from a lost one.
+//! or delete records, so a number that the log contradicts is dropped.
+//!
+//! The start marker tells a deleted segment from a lost one, because retention renames it before it
+//! deletes a segment. With `start-100` and an oldest segment at 300, offsets 100-299 are missing.
 //!
 //! This file also derives which records may have been unsynced at a crash. The scan needs that to
 //! tell the traces of a power cut from damage.
@@ -38,7 +40,8 @@ pub(super) enum Synced {
 
 /// Whether a recovery point is plausible for a log whose last segment has the base offset
 /// `last_base`. It may lie beyond that segment's records, which can be lost, but not beyond the
-/// offsets that one segment can span. That limit also applies if later segments are missing.
+/// offsets that one segment can span. A point beyond those is rejected even though the loss of
+/// later segments could explain it.
 pub(crate) fn is_possible_recovery_point(point: i64, last_base: Option<i64>) -> bool {
     last_base.is_none_or(|base| point <= base.saturating_add(SEGMENT_OFFSETS_MAX))
 }
@@ -50,10 +53,10 @@ impl<F: Fs> Opening<'_, F> {
         let last_base = listing.logs.last_key_value().map(|(base, _)| *base);
         self.recovery_point = self.checked_recovery_point(last_base);
         self.synced = match checkpoints.recovery_line(self.topic, self.partition) {
+            // `None`: the partition has no line. `UNKNOWN`: its line says that the point was lost.
             None | Some(UNKNOWN) if is_clean => Synced::Everything,
-            // The partition's line says that its recovery point was lost.
             Some(UNKNOWN) => Synced::Unknown,
-            // A partition without a line is new, so none of it is known to be synced.
+            // The usual case. A partition without a line is new, and its recovery point is 0.
             None | Some(_) => Synced::ToRecoveryPoint,
         };
         let log_start = checkpoints.log_start(self.topic, self.partition);
@@ -113,8 +116,9 @@ impl<F: Fs> Opening<'_, F> {
         if gap.is_empty() {
             return;
         }
-        // Offsets count as lost only if they were synced and not meant to be deleted, and if the
-        // markers of this data directory are known to be up to date.
+        // The gap is a loss only if it has an offset that was synced (below the recovery point) and
+        // not meant to be deleted (at or above `log_start`). Also, `has_recorded_starts` must show
+        // that the broker which ran last kept the markers up to date.
         if let Some(lost) = first_segment::lost_in(gap, log_start, self.recovery_point)
             && self.context.checkpoints.has_recorded_starts()
         {

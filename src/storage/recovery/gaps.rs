@@ -4,8 +4,9 @@
 //! gap is recorded at once in the partition's file `cleaned`, which also holds the progress of
 //! compaction. There are two kinds:
 //!
-//! - A *short* segment has lost records that were not synced yet. If the fsync policy allows that,
-//!   the log stays healthy. Readers skip the gap.
+//! - A *short* segment has lost records that were not synced yet. Readers skip the gap. The log
+//!   stays healthy if such a loss is to be expected: the fsync policy is not `always`, and the
+//!   recovery point is known.
 //! - A segment marked *lost* lacks records that were synced. That is damage: readers get an error
 //!   at the gap until `mini-broker repair` accepts the loss.
 //!
@@ -42,6 +43,9 @@ pub(super) struct ShortSegment {
 impl<F: Fs> Opening<'_, F> {
     /// Notes a scanned sealed segment as short if unsynced records are missing at its end.
     /// `offsets` reach from its base offset to the next segment's.
+    ///
+    /// For example, the recovery point is 80, the intact batches end at offset 90, and the next
+    /// segment begins at 100. The offsets 90-99 are then missing.
     pub(super) fn note_if_short(&mut self, offsets: Range<i64>, size: u64, scan: &ScanResult) {
         // Damage at the end explains the missing offsets, and has been reported already.
         let last_damage = scan.damaged.last();
@@ -75,7 +79,8 @@ impl<F: Fs> Opening<'_, F> {
             });
             return;
         }
-        // Synced records are missing. `record_gaps` marks the segment as lost.
+        // Synced records are missing. `record_gaps` marks the segment as lost. The gap ends at the
+        // new log end offset, which also skips the complete batches inside a torn write.
         let end = match scan.torn_end_offset {
             Some(torn_end) => self.min_end_offset.max(torn_end),
             None => self.min_end_offset,
@@ -94,8 +99,9 @@ impl<F: Fs> Opening<'_, F> {
     /// the torn writes of sealed segments, and updates their sizes in `sizes`, which is keyed by
     /// base offset.
     ///
-    /// Fails if a new gap cannot be recorded: once the recovery point has passed the gap, it could
-    /// not be told from damage or from compaction.
+    /// Fails if a new gap cannot be written: once the recovery point has passed the gap, it could
+    /// not be told from damage or from compaction. If the log takes no appends, its recovery point
+    /// stays where it is, and no file is changed.
     pub(super) fn record_gaps(
         &mut self,
         sizes: &mut BTreeMap<i64, u64>,
@@ -116,7 +122,8 @@ impl<F: Fs> Opening<'_, F> {
         let last_base = last.active.base;
         let mut sealed = sizes.clone();
         sealed.remove(&last_base);
-        // Report the losses of earlier startups, unless their segments were deleted or restored.
+        // Report the losses of earlier startups. `reconcile` first drops those whose segment is
+        // gone or has another size, as after a restore.
         cleaned.reconcile(&sealed);
         for base in cleaned.lost() {
             self.health.is_damaged = true;
@@ -187,6 +194,8 @@ impl<F: Fs> Opening<'_, F> {
                 continue;
             }
             let Range { start, end } = short.missing;
+            // `cleaned` also stores the segment's number of records: one for each offset before the
+            // gap.
             let remaining_records = start.abs_diff(short.base);
             cleaned.note_short(
                 short.base,

@@ -68,8 +68,9 @@ impl<'a, F: Fs> StoredIndexes<'a, F> {
         if offsets.is_some_and(SparseIndex::is_disordered)
             || times.is_some_and(SparseIndex::is_disordered)
         {
-            // No crash puts entries out of order. Even those before the disorder may have gaps, so
-            // none is kept.
+            // A crash leaves only zeros or half an entry after the sorted entries, which does not
+            // count as disorder. This is other damage, which may also have removed earlier entries,
+            // so none is kept.
             log::error!(
                 "an index of {} is out of order: rebuilding both",
                 segment_file(self.spec.dir, self.spec.base, "log").display()
@@ -108,7 +109,7 @@ struct TimeEntries {
 
 impl<'a, F: Fs> ResumePoint<'a, F> {
     /// Finds the last entry at or below the recovery point that points to an intact batch. Only the
-    /// leading entries that are in order are searched.
+    /// leading entries that are in order are searched, because preallocated zeros may follow them.
     fn find(
         window: &mut Window<'_>,
         bounds: Bounds,
@@ -137,6 +138,10 @@ impl<'a, F: Fs> ResumePoint<'a, F> {
 
     /// Keeps both indexes up to the start of the scan. The time index may have lost more entries
     /// than the offset index, so the time entries that it lacks up to there are built again.
+    ///
+    /// For example, the scan starts at offset 900, and the last time entry is for offset 400.
+    /// Either no later batch has a larger timestamp, or the crash has lost their entries. Only the
+    /// batch headers from 400 to 900 can tell, so they are read.
     fn begin_rebuild(
         &self,
         window: &mut Window<'_>,
@@ -171,6 +176,7 @@ impl<'a, F: Fs> ResumePoint<'a, F> {
     ) -> io::Result<TimeEntries> {
         let bounds = self.bounds;
         let start = self.entry;
+        // Begin at the last indexed batch at or before that of `last_kept`, or else at position 0.
         // `number` is that of the next offset index entry that the loop will reach.
         let mut number = self.offset_entry_before(last_kept);
         let mut position = match number {
@@ -205,8 +211,9 @@ impl<'a, F: Fs> ResumePoint<'a, F> {
             next_offset = head.last_offset + 1;
         }
 
-        // The batch at the start of the scan comes last. Either `last_kept` is its time entry, or
-        // it may need one.
+        // The loop has stopped before the batch at which the scan starts. If `last_kept` points to
+        // that batch, check it now. Otherwise the batch has an offset entry, so a time entry is due
+        // if the largest timestamp has grown.
         window.read_at_least(PROBE_CHUNK_BYTES as u64);
         let head = bounds.good_head(window, end, bounds.base)?;
         if let Some(last) = last_kept.filter(|last| last.relative == start.relative) {
@@ -262,8 +269,9 @@ impl IndexRebuild {
     /// How many leading entries of the offset index and of the time index are already correct in
     /// the files. Lookups use only those if the files cannot be updated.
     ///
-    /// Offset entries count only below the first missing time entry. A lookup for a time above the
-    /// last time entry scans only from the last offset entry on, and would otherwise miss records.
+    /// Offset entries count only below the first missing time entry. Suppose that the time entry
+    /// for offset 400 is missing, and the offset entries reach 900. A lookup for a time above the
+    /// last time entry scans only from the last offset entry on, so it would miss offset 400.
     pub(super) fn stored_counts<F: Fs>(
         &self,
         fs: &F,
@@ -336,7 +344,8 @@ impl<'r, R: Row> FileUpdate<'r, R> {
         let is_stored = |(number, entry): &(usize, &R)| stored(*number) == Some(**entry);
         let already_stored = (kept..).zip(wanted).take_while(is_stored).count();
         let kept = kept + already_stored;
-        // What follows the kept entries is a real entry if it continues their order.
+        // The kept entries are followed by a real entry if it continues their order, and otherwise
+        // by preallocated space or garbage.
         let last_kept = kept.checked_sub(1).and_then(stored);
         let drops_entries = stored(kept).is_some_and(|next| match last_kept {
             Some(last_kept) => next.may_follow(&last_kept),

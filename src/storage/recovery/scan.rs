@@ -12,7 +12,8 @@
 //!                  |------------------- the tail -------------------------------
 //! ```
 //!
-//! The first matching line of this table gives the [`Cause`] of a damaged range:
+//! The *tail* is the part of the last segment above the recovery point. The first matching line of
+//! this table gives the [`Cause`] of a damaged range:
 //!
 //! | The damaged range | Cause | The scan |
 //! |---|---|---|
@@ -81,8 +82,8 @@ pub(super) struct ScanResult {
     pub(super) end_offset: i64,
     /// The position at which a torn write, or the damage with an unwritten sector, begins.
     pub(super) truncate_at: Option<u64>,
-    /// The offset after the highest batch in a torn write that was written completely, if there is
-    /// one. It may have been acknowledged, so the log skips its offsets. See [`torn_end_offset`].
+    /// The offset after the highest complete batch inside the torn write, if there is one. That
+    /// batch may have been acknowledged, so the log skips its offsets. See [`torn_end_offset`].
     pub(super) torn_end_offset: Option<i64>,
     /// The offsets of the intact batches after an unwritten sector, which are truncated with it.
     /// The log may assign them again: they were never durable, because a sync that covered them
@@ -90,8 +91,8 @@ pub(super) struct ScanResult {
     pub(super) discarded: Option<Range<i64>>,
     /// The ranges whose cause is [`Cause::Corruption`].
     pub(super) damaged: Vec<Stretch>,
-    /// Whether this is the last segment, and one of the `damaged` ranges ends above the recovery
-    /// point. `recover_last` then ignores `truncate_at`, unless the log has lost assigned offsets.
+    /// Whether one of the `damaged` ranges reaches into the tail. `recover_last` then ignores
+    /// `truncate_at`, unless the log has lost assigned offsets.
     pub(super) has_corrupt_tail: bool,
     /// The largest timestamp of the segment's first batch.
     pub(super) first_timestamp: Option<i64>,
@@ -269,7 +270,8 @@ fn has_unwritten_sector(
     bad: &Stretch,
 ) -> io::Result<bool> {
     // A Kafka batch begins with its base offset, whose high bytes are zeros anyway. If no more than
-    // those bytes lie in a sector, they prove nothing.
+    // those bytes lie in a sector, they prove nothing. Offset 300, for example, begins with 6 zero
+    // bytes, so at least 7 must be left in the sector.
     let expected_zeros = match layout {
         Layout::V3 => u64::from(bad.offset.leading_zeros() / 8),
         Layout::V1 | Layout::V2 => 0,
@@ -300,7 +302,7 @@ fn remaining_offsets(
 }
 
 /// Follows the length fields through a torn write. Returns the offset after the highest batch in it
-/// that would be intact at the start of the segment, if there is one.
+/// that is intact, ignoring the offsets of the batches before it. `None` if there is no such batch.
 ///
 /// The walk has rejected such a batch although its checksum matches. For example, it expects offset
 /// 50, and damage has changed the final batch from 50-59 to 48-57. The result is then 58.

@@ -9,6 +9,7 @@
 //! `log/torn_end.rs` the active one.
 //!
 //! In this file, `base` is a segment's base offset, and `size` the size of its `.log` file.
+//! `health.may_change_files()` is false on a read-only file system, where nothing is repaired.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -194,15 +195,21 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     /// Scans the last segment, decides where it is truncated, and opens it for appends.
+    ///
+    /// Two findings decide. A *corrupt tail* is damage above the recovery point that no crash
+    /// explains. A *lost end* means that the intact batches end below `min_end_offset`, so records
+    /// are missing whose offsets were assigned.
+    ///
+    /// | Corrupt tail | Lost end | Bytes that look torn are | The log rolls |
+    /// |---|---|---|---|
+    /// | no | no | truncated | if its indexes are incomplete, or it skips offsets |
+    /// | yes | no | kept: they may be more of the corruption | by the next append |
+    /// | either | yes | truncated | right after the truncation |
     fn recover_last(&mut self, base: i64, size: u64) -> io::Result<LastSegment<F>> {
         let scan = self.scan(base, NO_NEXT_SEGMENT, size)?;
-        // Whether records are missing whose offsets are known to have been assigned.
         let has_lost_end = scan.end_offset < self.min_end_offset;
-        // If the newest records have damage that no crash explains, an end that looks torn may be
-        // more of that damage. So it is kept, unless the end is lost anyway. In both cases, appends
-        // go to a new segment.
-        let keeps_all = scan.has_corrupt_tail && !has_lost_end;
-        let truncate_at = if keeps_all { None } else { scan.truncate_at };
+        let keeps_torn = scan.has_corrupt_tail && !has_lost_end;
+        let truncate_at = if keeps_torn { None } else { scan.truncate_at };
         let kept_bytes = truncate_at.unwrap_or(size);
         if has_lost_end {
             self.note_missing_end(base, kept_bytes, &scan);
@@ -219,7 +226,9 @@ impl<F: Fs> Opening<'_, F> {
         let mut active = self.activate(base, extent, scan.layout)?;
         let has_partial_indexes = entry_counts != scan.indexes.entry_counts();
         active.must_roll = has_lost_end || scan.has_corrupt_tail || has_partial_indexes;
-        // A lost end may leave no bytes to remove, but it needs the roll that follows a truncation.
+        // `must_roll` alone waits for an append, but `log/torn_end.rs` rolls as soon as it has
+        // truncated. So a lost end asks for a truncation even if that removes no bytes. The roll
+        // seals the segment, and later startups keep a recorded loss only for a sealed one.
         let needs_truncation = truncate_at.is_some() || has_lost_end;
         Ok(LastSegment {
             active,
@@ -293,6 +302,7 @@ impl<F: Fs> Opening<'_, F> {
         };
         match synced {
             Ok(()) => file.drop_cache(),
+            // `open.rs` then opens the log again, as read-only.
             Err(error) if is_read_only(&error) => return Err(error),
             Err(error) => self.fail_sync("fdatasync", path, error),
         }
@@ -314,7 +324,8 @@ impl<F: Fs> Opening<'_, F> {
         Ok(())
     }
 
-    /// Stops the log from taking appends, and keeps the first error for `Opening::run`.
+    /// Stops the log from taking appends, and keeps the first error for `Opening::run`. Recovery
+    /// may still change files, such as the indexes: `may_change_files()` stays true.
     fn fail_sync(&mut self, operation: &'static str, path: &Path, error: io::Error) {
         if self.failed_sync.is_none() {
             self.health.note_failure(&error);
@@ -340,7 +351,7 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     /// Updates the last segment's indexes if the disk allows it. Returns how many of their entries
-    /// lookups may use.
+    /// lookups may use: all after an update, and otherwise those that were correct already.
     fn update_last_indexes(&mut self, scan: &ScanResult, base: i64) -> io::Result<EntryCounts> {
         if self.health.may_change_files() {
             match self.write_indexes(scan, base, NO_NEXT_SEGMENT) {
@@ -369,21 +380,28 @@ impl<F: Fs> Opening<'_, F> {
         )
     }
 
-    /// As [`Self::last_append_ms`], for the active segment. Its largest timestamp may come from an
-    /// unchecked time index, and the next roll stores the result for good. So if that timestamp
-    /// contradicts the file's modification time, the current time is used instead of either.
+    /// As [`Self::last_append_ms`], for the active segment, and at most the current time.
+    ///
+    /// Where that function overrules the modification time with `newest`, this one returns the
+    /// current time, which can only delay retention. Here `newest` may come from an unchecked time
+    /// index, and the next roll stores the result for good.
     fn active_last_append_ms(&self, base: i64, newest: Option<TimeRow>) -> i64 {
         let Some(estimate) = self.last_append_ms(base, newest) else {
             return self.now_ms;
         };
         match self.modified_ms.get(&base) {
+            // The estimate differs from the modification time only if `newest` has overruled it.
             Some(&modified_ms) if modified_ms != estimate => self.now_ms,
             _ => estimate.min(self.now_ms),
         }
     }
 
-    /// Estimates the time of the last append to a segment. It is the file's modification time,
-    /// unless the segment's largest timestamp, `newest`, shows that time to be too early.
+    /// Estimates the time of the last append to a segment, which retention by time needs.
+    ///
+    /// It is normally the file's modification time, but a restored file may have any time. An
+    /// append accepts timestamps up to `message.timestamp.after.max.ms` ahead of the clock. If the
+    /// segment's largest timestamp, `newest`, is further ahead of the modification time, it is used
+    /// instead, capped at the current time. If it is too far ahead even now, it is ignored.
     fn last_append_ms(&self, base: i64, newest: Option<TimeRow>) -> Option<i64> {
         let modified_ms = self.modified_ms.get(&base).copied();
         let newest = newest.map(|entry| entry.timestamp);
@@ -397,8 +415,8 @@ impl<F: Fs> Opening<'_, F> {
     pub(super) fn append_times(&self, logs: &BTreeMap<i64, u64>) -> AppendTimes {
         let mut times = AppendTimes::read(&self.context.fs, &self.dir, logs);
         // Every sealed segment needs a time. When compaction merges segments, one without a time
-        // would get that of an older neighbor. The estimate of a scan is preferred to the plain
-        // modification time.
+        // would get that of an older neighbor. The first time inserted wins, so the estimate of a
+        // scan (`appended_ms`) is preferred to the plain modification time.
         let active_base = logs.keys().next_back().copied();
         for (&base, &last_append_ms) in self.appended_ms.iter().chain(&self.modified_ms) {
             let is_sealed = active_base.is_some_and(|active| base < active);

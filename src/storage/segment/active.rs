@@ -248,8 +248,9 @@ impl<F: Fs> Active<F> {
         // An index entry stores the offset relative to the base offset, in 31 bits.
         let overflows_index = i32::try_from(last_offset - self.base).is_err();
         if self.size() == 0 {
-            // An empty segment takes a batch of any size or age. It is never replaced by a segment
-            // with the same base offset, which would have the same files.
+            // An empty segment takes a batch of any size or age. It rolls only to skip lost
+            // offsets: if the log ends at the base offset, a new segment would have the same files,
+            // and `Log::roll` does nothing.
             return last_offset != self.base && (self.must_roll || overflows_index);
         }
         let is_old = |first: i64| timestamp.saturating_sub(first) >= config.segment_ms_in_force();
@@ -299,7 +300,7 @@ impl<F: Fs> Active<F> {
     }
 
     /// Adds a time index entry for the largest timestamp, and removes the preallocated space from
-    /// both index files. The write buffer must be empty.
+    /// both index files, for a roll or a clean shutdown. The write buffer must be empty.
     pub(in crate::storage) fn trim(&mut self) -> io::Result<()> {
         self.unwritten.add_time_entry();
         self.write_indexes()?;

@@ -6,7 +6,7 @@
 //!
 //! Both the index and the log may be damaged. An index entry is used only if the header that it
 //! points to confirms it. If the scan meets anything suspect, it is repeated with a [`Walk`], which
-//! checks every batch and skips damage. So a wrong index makes a lookup slow, but never wrong.
+//! checks every batch and skips damage. So a damaged index costs time, not correctness.
 
 #![forbid(unsafe_code)]
 
@@ -19,8 +19,9 @@ use crate::api::{CrcMode, IndexStep};
 use crate::format::{EntryHead, Layout};
 use crate::fs::Fs;
 
-/// A scan of this many bytes and of a whole index interval shows that index entries are missing. A
-/// shorter scan does not: `index.interval.bytes` may have been larger when the segment was written.
+/// Index entries count as missing if a scan skips `index.interval.bytes`, or this many bytes if
+/// that is more. The interval alone proves nothing: it may have been larger when the segment was
+/// written.
 const LONG_SCAN_BYTES: u32 = 1024 * 1024;
 
 /// What the caller will do with the batch, which decides how the lookup checks it.
@@ -28,8 +29,8 @@ const LONG_SCAN_BYTES: u32 = 1024 * 1024;
 pub(in crate::storage) enum Purpose {
     /// Decode its records.
     Decode(CrcMode),
-    /// Send its bytes. Batches from the offset `trusted_from` on are recent enough to be sent
-    /// without verifying their checksums.
+    /// Send its bytes. Kafka batches from the offset `trusted_from` on are recent enough to be sent
+    /// without verifying their checksums, unless they follow a gap in the offsets.
     Send { trusted_from: i64 },
 }
 
@@ -200,7 +201,8 @@ impl<F: Fs> Segment<'_, F> {
                 return Ok(None);
             };
             if head.last_offset >= offset {
-                // The wanted offset falls between the skipped batch and this one.
+                // If the wanted offset falls between the skipped batch and this one, leave the
+                // decision to the slow scan, for the reason given below the loop.
                 if head.first_offset > offset && skipped > 0 {
                     break;
                 }
@@ -262,6 +264,7 @@ impl<F: Fs> Segment<'_, F> {
                     return Ok(Outcome::Found(self.found(position, head)));
                 }
                 Step::Entry { .. } => start.trace.skipped_batches += 1,
+                // Damage that lies wholly below the wanted offset does not matter.
                 Step::Damage(damage) if damage.next_offset <= offset => {}
                 Step::Damage(damage) => {
                     start.trace.scanned_bytes = damage.position - start.position;

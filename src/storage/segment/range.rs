@@ -41,8 +41,8 @@ impl RangeEnd {
 
 impl<F: Fs> Segment<'_, F> {
     /// Finds the end of a range of whole batches that begins with `first` and has at most
-    /// `max_bytes`. The range includes `first` even if that is larger, and ends before an invalid
-    /// header.
+    /// `max_bytes`. The range includes `first` even if that is larger. It ends before an invalid
+    /// header if it meets one, but the batches that the index lets it skip are not checked.
     ///
     /// `ends_with_batch` says that the segment certainly ends with a whole, valid batch. Otherwise
     /// its last headers are checked: a power cut may have undone a truncation, and brought back

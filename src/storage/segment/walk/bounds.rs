@@ -6,7 +6,8 @@
 //!
 //! A *batch* is a Kafka batch in record format 3 (`Layout::V3`), or a single record in formats 1
 //! and 2. Released names call a batch an `entry`, its header a `head`, and an index entry a `row`.
-//! The *limit* of a [`Window`] is the position up to which the segment is read.
+//! The *limit* of a [`Window`] is the position up to which the segment is read. `min_offset` is the
+//! lowest offset that a batch may have, usually the one after the previous batch.
 //!
 //! The checks return two nested results. The outer error is a failed read, and the inner error says
 //! why the batch is damaged.
@@ -97,7 +98,8 @@ impl Bounds {
             return Ok(Err(wrong_length()));
         }
 
-        // Rule 2, for the base offset. Only a batch after a gap in the offsets is suspect.
+        // Rule 2, for the base offset. Only a batch after a gap in the offsets is suspect. An index
+        // entry with its position and last offset proves that it was written with this offset.
         let is_suspect = self.layout == Layout::V3 && head.first_offset > min_offset;
         if is_suspect
             && self.overlaps_successor(window, end, &head, min_offset)?
@@ -166,6 +168,7 @@ impl Bounds {
         end: u64,
         head: &EntryHead,
     ) -> io::Result<bool> {
+        // Missing bytes contradict nothing, so this is also true at the end of the window.
         let is_successor = |bytes: &[u8]| {
             let (magic, offset) = bytes.split_at(bytes.len().min(MAGIC.len()));
             let offset = offset.first_chunk::<8>().map(|o| i64::from_be_bytes(*o));
