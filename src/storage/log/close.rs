@@ -1,8 +1,15 @@
 //! Closes a log when the broker shuts down cleanly, so that the next startup needs no recovery.
 //!
-//! Syncing thousands of logs one by one would be slow. Closing therefore has two steps: the broker
-//! calls [`Log::begin_close`] on every log, may then sync the whole file system once, and calls
-//! [`Log::end_close`] on every log.
+//! Syncing thousands of logs one by one would be slow. A broker with many logs therefore takes each
+//! of these steps for all of them before the next (`close_logs` in `broker/start.rs`):
+//!
+//! 1. [`Log::begin_close`] writes what is buffered.
+//! 2. The producer snapshot is written to a temporary file (`stage` in `producer_state.rs`).
+//! 3. One sync of the whole file system makes all that durable.
+//! 4. [`Log::end_close`] gives the snapshot its final name, and sets the recovery point.
+//! 5. A second sync of the file system makes the new names durable, if there are any.
+//!
+//! With few logs it takes only steps 1 and 4, and each log syncs its own files in step 4.
 
 use super::Log;
 use super::index_syncs::sync_indexes;
@@ -12,7 +19,8 @@ use crate::storage::names::segment_file;
 
 impl<F: Fs> Log<F> {
     /// Writes the buffered records, and truncates the preallocated indexes of the active segment to
-    /// their entries. Both steps of closing do nothing for a log that may not change its files.
+    /// their entries. Like [`Log::end_close`], it does nothing for a log that is offline or on a
+    /// read-only file system.
     ///
     /// # Errors
     /// The first operation that failed. The shutdown does not count as clean then.
@@ -22,6 +30,7 @@ impl<F: Fs> Log<F> {
         }
         self.write()?;
         if !self.health.takes_appends() {
+            // A sync or a rollback has failed earlier, so the next startup must recover this log.
             return Err(Error::ReadOnly);
         }
         // Background tasks may still be creating or renaming files in the log's directory.

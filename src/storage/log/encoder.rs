@@ -134,6 +134,7 @@ impl<F: Fs> Encoder<'_, F> {
         let start = buffer.len() - open.builder.len(buffer);
         let head = open.builder.finish(Codec::None, &mut Vec::new(), buffer);
         let stored = buffer.get_mut(start..).unwrap_or_default();
+        // Sets the base offset and the leader epoch.
         set_place(stored, head.first_offset, self.epochs.latest());
         if let Some(timestamp) = open.append_time {
             set_append_time(stored, timestamp);
@@ -182,7 +183,8 @@ impl<F: Fs> Encoder<'_, F> {
     /// record with this `timestamp`.
     ///
     /// Adds the following records for as long as they are *similar*: they are valid, have that same
-    /// timestamp, need no index entry, cause no roll, and together take at most `room` bytes.
+    /// timestamp, need no index entry, cause no roll, and together take at most `room` bytes. Such
+    /// records can skip the indexes and the roll check.
     ///
     /// Returns how many records it added, and the first record that it took from the iterator but
     /// did not add. The caller appends that record in the ordinary way.
@@ -202,7 +204,8 @@ impl<F: Fs> Encoder<'_, F> {
             // The index has no entry yet, so the next record may need one.
             return (0, records.next());
         };
-        // An index entry stores an offset as 31 bits, relative to the segment's base offset.
+        // An index entry stores an offset as 31 bits, relative to the segment's base offset. The
+        // log end offset, which is one higher, must still fit in an `i64`.
         let offset_max = active
             .base
             .saturating_add(i32::MAX.into())
@@ -212,6 +215,7 @@ impl<F: Fs> Encoder<'_, F> {
         let mut count = 0;
         let position_max = active.size_limit.min(position.saturating_add(room));
         for mut record in records {
+            // The timestamp to store: the record's own, or `now_ms` if the broker assigns it.
             record.timestamp = config.stamp(&record, now_ms);
             let is_similar = record.timestamp == timestamp
                 && position < next_indexed
@@ -267,8 +271,10 @@ impl<F: Fs> Encoder<'_, F> {
 
 /// Gives the time `now_ms` to all records of a batch whose producer has set no timestamps.
 ///
-/// Each record stores `NO_TIMESTAMP` as the same delta from the batch's base timestamp. So moving
-/// the base changes all their timestamps, without rewriting the records.
+/// A record's timestamp is the batch's base timestamp plus the record's delta. Here that sum is
+/// `NO_TIMESTAMP` (-1) for all records, so they have the same delta, and moving the base changes
+/// all their timestamps. For example, base -1 with deltas of 0 becomes base `now_ms`, and base 0
+/// with deltas of -1 becomes base `now_ms + 1`.
 #[inline]
 fn fill_missing_timestamps(batch: &mut [u8], head: &BatchHead, now_ms: i64) {
     let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
@@ -276,7 +282,7 @@ fn fill_missing_timestamps(batch: &mut [u8], head: &BatchHead, now_ms: i64) {
     // This sets both the base timestamp and the largest timestamp of the header.
     set_first_time(batch, base_timestamp);
     if base_timestamp != now_ms {
-        // Correct the largest timestamp.
+        // The largest timestamp must be that of the records, which is `now_ms`.
         set_create_time(batch, now_ms);
     }
 }

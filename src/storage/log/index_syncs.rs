@@ -9,8 +9,8 @@
 //! | Function | Where it runs | Descriptors |
 //! |---|---|---|
 //! | [`sync_indexes`] | on the event loop | those that wrote the indexes |
-//! | [`IndexSyncs`] | in the background, during a roll | the same |
-//! | [`sync_index_files`] | in the background, after a roll | newly opened |
+//! | [`IndexSyncs`] | on other threads, while a roll creates the next segment | the same |
+//! | [`sync_index_files`] | on another thread, after a roll (`unsynced.rs`) | newly opened |
 
 use std::io;
 use std::path::Path;

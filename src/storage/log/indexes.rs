@@ -22,8 +22,8 @@ const SEGMENT_COST_MIN: u64 = RESTORE_BYTES_MAX / 16;
 impl<F: Fs> Log<F> {
     /// Rebuilds both indexes of the segment at `base`, and returns whether it did.
     ///
-    /// A segment gets only one attempt after startup (`segments.rebuilt` lists those that had
-    /// theirs), so that lookups in a damaged segment do not rebuild it again and again.
+    /// Lookups get one attempt for each segment (`segments.rebuilt` lists those that had theirs),
+    /// so that they do not rebuild a damaged segment again and again.
     pub(in crate::storage) fn rebuild_indexes(&mut self, base: i64) -> bool {
         let active = &self.segments.active;
         let is_active = base == active.base;
@@ -40,7 +40,7 @@ impl<F: Fs> Log<F> {
             return false;
         }
 
-        // Stop using the old indexes.
+        // Stop using the old indexes. The counts are needed only if `base` is the active segment.
         let active = &self.segments.active;
         let old_entry_counts = EntryCounts::of(&active.index, &active.time);
         if is_active {
@@ -53,7 +53,9 @@ impl<F: Fs> Log<F> {
             self.context.handles.forget(self.id, base);
         }
 
-        // `with_descriptors` closes idle files and retries if no descriptor is free.
+        // Rebuild the files. Despite their names, `sealed_name` (where the segment is, and its
+        // bounds) and `SealedFiles::rebuild` work for the active segment too. `with_descriptors`
+        // closes idle files and retries if no descriptor is free.
         let spec = self.sealed_name(base);
         let attempt = || SealedFiles::rebuild(&self.context.fs, &spec);
         let rebuilt = self.context.files.with_descriptors(attempt);
@@ -66,6 +68,7 @@ impl<F: Fs> Log<F> {
             let mapped = self.segments.active.map_indexes(entry_counts, &self.config);
             new_entry_counts.and(mapped)
         } else {
+            // The next read opens the new files, and compares the time index with this checksum.
             rebuilt.map(|files| self.segments.trust_time_index(base, &files))
         };
         if let Err(error) = &result {
@@ -78,9 +81,9 @@ impl<F: Fs> Log<F> {
         result.is_ok()
     }
 
-    /// Rebuilds the indexes of the segments in `health.unindexed`, which may lack an index file.
-    /// Otherwise `mini-broker verify` would report them until a reader happened to trigger a
-    /// rebuild.
+    /// Rebuilds the indexes of the sealed segments in `health.unindexed`, which may lack an index
+    /// file. Otherwise `mini-broker verify` would report them until a reader happened to trigger a
+    /// rebuild. A listed segment that is active or no longer exists is just taken off the list.
     ///
     /// This blocks the event loop, so one call does a limited amount, and leaves the rest to the
     /// next.
@@ -93,6 +96,7 @@ impl<F: Fs> Log<F> {
                 cost += segment.bytes.max(SEGMENT_COST_MIN);
                 // Allow another attempt, even if the segment has had one.
                 self.segments.rebuilt.remove(&base);
+                // A read may have rebuilt the indexes since the segment was listed.
                 let opened = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
                 let has_valid_indexes = matches!(opened, Ok(Some(_)));
                 if !has_valid_indexes {

@@ -59,8 +59,8 @@ impl<F: Fs> Log<F> {
     ///
     /// # Errors
     /// If the roll fails, the active segment stays the same. There is also an error after a
-    /// successful roll, if a sync in [`Log::after_rolls`] found the disk full: the log is read-only
-    /// then, and the caller must not go on with its append.
+    /// successful roll, if a sync in [`Log::after_rolls`] found the disk full (`waits_for_room`):
+    /// the log is read-only then, and the caller must not go on with its append.
     pub(in crate::storage) fn roll(&mut self, now_ms: i64) -> Result<(), Error> {
         let has_rolled = self.roll_provisionally(now_ms)?;
         if has_rolled {
@@ -81,8 +81,8 @@ impl<F: Fs> Log<F> {
             return Ok(false);
         }
         self.sync_before_roll()?;
-        // The existence of a `.txnindex` file tells a startup without a producer snapshot that the
-        // sealed segments hold transactions.
+        // If the log has had transactions, make sure that it has a `.txnindex` file, even an empty
+        // one. It tells a startup without a producer snapshot that the sealed segments hold some.
         self.create_txn_index()?;
         let rolled = self.seal_and_create(now_ms)?;
         let sealed = self
@@ -93,7 +93,9 @@ impl<F: Fs> Log<F> {
             self.label(),
             sealed.written.bytes
         );
+        // With automatic segments, the new segment's size limit depends on the log's size.
         self.update_size_limit();
+        // The written end keeps its offset, but is now at position 0 of the new segment.
         self.marks.note_written(next_base, 0);
         if self.context.fsync == FsyncPolicy::Always {
             let failed = match rolled.sealed_indexes {
@@ -158,12 +160,14 @@ impl<F: Fs> Log<F> {
         if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
             self.sync_active()?;
         }
-        // Some records may be durable only as a copy in the broker's journal. Startup replays the
-        // journal into the last segment only, so this segment must now hold them itself.
+        // Some records may be durable only as a copy in the broker's journal, a file that lets one
+        // sync cover many partitions. Startup replays the journal into the last segment only, so
+        // this segment must now hold them itself.
         self.sync_journaled()?;
-        // A power cut can take the unsynced end of a sealed segment and spare the next segment,
-        // which leaves a gap in the log. Such a gap must not swallow a transaction's records or
-        // marker, or the record that reserves a schema's id.
+        // Unless `--fsync` is `always`, a power cut can take the unsynced end of a sealed segment
+        // and spare the next segment, which leaves a gap in the log. Such a gap must not swallow a
+        // transaction's records or marker (`never` accepts that risk), or a record of the schema
+        // registry's topic, which may reserve a schema's id.
         let protects_transaction =
             self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction();
         let protects_schema_ids = self.topic == crate::api::SCHEMAS_TOPIC;
@@ -173,24 +177,27 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// The second step of one or more rolls. Updates the producer snapshot, the recovery point, and
-    /// the file `append-times`, which says when each sealed segment was last appended to. These
-    /// files may lag behind the log, so a failure to write them is only logged.
+    /// The second step of one or more rolls. Takes a producer snapshot if one is needed, to be
+    /// written once its records are durable. The rest depends on `--fsync`:
     ///
-    /// Unless `--fsync` is `always`, the sealed segment is not durable yet. [`Log::background`]
-    /// then syncs it and writes the files later, and this only limits how many segments wait for
-    /// that.
+    /// - Under `always`, the sealed segment is durable. This raises the recovery point, and updates
+    ///   the file `append-times` (when each sealed segment was last appended to). These files may
+    ///   lag behind the log, so a failure to write them is only logged.
+    /// - Otherwise [`Log::background`] does that later, as it syncs the segment. This only limits
+    ///   how many segments wait for it.
     pub(in crate::storage) fn after_rolls(&mut self) {
         self.producer_state().snapshot_after_roll();
         self.producer_state().store_if_due();
         if self.context.fsync == FsyncPolicy::Always {
             self.write_append_times_if_due();
             self.raise_recovery_point();
-            // The checkpoint file has the recovery points of all logs. While startup defers its
-            // syncs, those of other logs may be ahead of the disk.
+            // The checkpoint file has the recovery points of all logs. Startup may open the logs
+            // without syncing each, and sync them together afterwards. Until then their recovery
+            // points may be ahead of the disk, so the file must not be written.
             let defers_syncs = self.context.defers_syncs();
             // Automatic segments leave the file to the broker's next periodic checkpoint.
             if !defers_syncs && !self.config.has_automatic_segments {
+                // The write is skipped too if the file is large compared with the sealed segment.
                 let sealed_bytes = self.segments.last_sealed_bytes();
                 let checkpoints = &self.context.checkpoints;
                 if let Err(error) = checkpoints.write_recovery_point_if_due(sealed_bytes) {

@@ -57,8 +57,8 @@ pub(in crate::storage) struct Removed<T> {
     pub(in crate::storage) in_use: Vec<Weak<T>>,
 }
 
-/// Any number of sealed segments, followed by the active one. A segment is named by its base
-/// offset, and holds the offsets up to the next segment's base.
+/// Any number of sealed segments, followed by the active one. Each holds the offsets from its base
+/// up to the next segment's base.
 #[derive(Debug)]
 pub(in crate::storage) struct Segments<F: Fs> {
     sealed: BTreeMap<i64, Sealed>,
@@ -73,7 +73,8 @@ pub(in crate::storage) struct Segments<F: Fs> {
     /// The segments, sealed or active, that have had their one index rebuild since startup
     /// (`indexes.rs`).
     pub(in crate::storage) rebuilt: BTreeSet<i64>,
-    /// The `.log` files from which responses may still be sent, by segment.
+    /// The open `.log` files, by segment, that queued Fetch responses may still be sending from. A
+    /// response holds a range of the file, not a copy of the bytes.
     pub(in crate::storage) in_use: InUse<F::File>,
 }
 
@@ -190,6 +191,7 @@ impl<F: Fs> Segments<F> {
     /// rebuilt. If the file no longer matches when the segment is next opened, it is rebuilt.
     pub(in crate::storage) fn trust_time_index(&self, base: i64, files: &SealedFiles<F>) {
         // After a failed rebuild, `files` has an empty time index while the file is still wrong.
+        // That checksum must not be remembered.
         if files.time.len() > 0 {
             let (log_bytes, checksum) = (self.file_bytes(base), files.time.checksum());
             self.append_times

@@ -54,7 +54,7 @@ impl<F: Fs> Log<F> {
     /// the durable end to the written end, or makes the partition read-only.
     pub(super) fn finish_active_sync(&mut self, result: io::Result<()>) -> Result<(), Error> {
         let active = &mut self.segments.active;
-        // No written byte is left for which `write.rs` would have to request writeback.
+        // The sync covered all written bytes, so `write.rs` need not request their writeback.
         active.writeback_from = active.written.bytes;
         self.check_data_sync(result)?;
         self.marks.note_durable();
@@ -83,8 +83,8 @@ impl<F: Fs> Log<F> {
         checkpoints.set_recovery_point(topic, self.partition, offset);
     }
 
-    /// A cheaper [`Log::sync`], for a caller that has synced the whole file system (`syncfs`) after
-    /// [`Log::write`].
+    /// A cheaper [`Log::sync`], for a caller that has synced this log along with all others, by a
+    /// sync of the whole file system (`syncfs`) after [`Log::write`].
     ///
     /// The records are on the disk then, unless one of their writes failed. The kernel reports such
     /// a failure on the descriptor of the active segment, so this only asks there.
@@ -93,13 +93,17 @@ impl<F: Fs> Log<F> {
     /// As [`Log::sync`].
     pub fn synced_with_all(&mut self) -> Result<(), Error> {
         let active = &self.segments.active;
+        // `syncfs` did not cover buffered records, and what a roll has left unsynced has
+        // descriptors of its own to ask.
         let needs_own_sync = !active.buffer.is_empty() || self.has_background();
-        // `synced` is the durable end without the records that only the broker's journal has.
+        // `synced` is how far the segment files themselves are synced. The durable end can be
+        // further, because it also counts records that are synced only in the broker's journal.
         let was_synced_before = self.marks.synced() == self.marks.written();
         if !self.health.takes_appends() || needs_own_sync || was_synced_before {
             // The ordinary sync handles all three: it refuses, does the work, or returns at once.
             return self.sync();
         }
+        // Ask about the bytes of the active segment that were written since its last sync.
         let from = self.marks.synced().position_in(active.base);
         let len = self.marks.written().position.saturating_sub(from);
         let result = active.log.finish_writeback(from, len);
@@ -128,7 +132,8 @@ impl<F: Fs> Log<F> {
         } else {
             self.context.fsync
         };
-        // Reads skip the checksums of recently published records (`trust.rs`).
+        // Note when the offsets from the old high watermark on became visible, because reads skip
+        // the checksums of recently published records (`trust.rs`).
         let now_ms = self.context.turn_ms.get();
         self.trust.recent.note(self.high_watermark(), now_ms);
         self.marks.publish(policy);

@@ -44,7 +44,7 @@ impl<F: Fs> Log<F> {
     /// copy, nothing changes, and a later append tries again.
     ///
     /// # Errors
-    /// `Io`.
+    /// The first step that failed.
     pub(in crate::storage) fn truncate_torn_write(&mut self, now_ms: i64) -> Result<(), Error> {
         if self.pending_truncation.is_none() {
             return Ok(());
@@ -113,8 +113,9 @@ fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result
     };
     let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
     let copied = if truncation.tried_ms.is_some_and(is_recent) {
-        // The last attempt has only just failed. An attempt copies until the disk is full, which is
-        // too slow to repeat for each append.
+        // The truncation is still pending, so the last attempt has only just failed, presumably on
+        // a full disk. An attempt copies until the disk is full, which is too slow to repeat for
+        // each append.
         Err(io::ErrorKind::StorageFull.into())
     } else {
         truncation.tried_ms = Some(now_ms);
@@ -159,7 +160,7 @@ fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
 fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
     log.pending_truncation = None;
     if log.segments.active.must_roll {
-        // Nothing may be appended to this segment, for example because it has other damage.
+        // Recovery has closed this segment to appends, for example because it has other damage.
         log.roll(now_ms)?;
     }
     Ok(())
@@ -168,9 +169,9 @@ fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
 /// Copies the `.log` file of the segment at `base`, from `position` to its end, to a new `.torn`
 /// file in `dir`. With `must_sync`, the copy is durable on return. The broker never reads it again.
 ///
-/// The copied bytes may include intact records. Those may have been acknowledged, if the cause was
-/// a disk that damaged a synced sector. The file is then named `.intact.torn`, and the broker warns
-/// about it.
+/// The copied bytes may include intact batches after the broken one. Those may have been
+/// acknowledged, if the cause was not a crash but a disk that damaged a synced sector. The file is
+/// then named `.intact.torn`, and the broker warns about it.
 pub(in crate::storage) fn quarantine<F: Fs>(
     context: &LogContext<F>,
     label: &str,

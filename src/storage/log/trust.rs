@@ -4,8 +4,8 @@
 //! reaches a client (`read/check.rs`). A read can skip that work for two kinds of records:
 //!
 //! - [`Recent`]: records that were appended in the last 30 to 60 seconds, and verified then.
-//! - [`ChecksAhead`]: older records that were verified in the background a moment ago, because a
-//!   consumer was expected to fetch them next (`read/check_ahead.rs`).
+//! - [`ChecksAhead`]: older records that were verified in slices a moment ago, because a consumer
+//!   is about to fetch them (`read/check_ahead.rs`).
 //!
 //! This file only keeps the state, and reads nothing.
 
@@ -29,8 +29,8 @@ pub(in crate::storage) struct Trust {
     pub(in crate::storage) ahead: ChecksAhead,
 }
 
-/// How much a check ahead verifies in one iteration of the event loop. A read that is expected to
-/// be shorter gets no check ahead, and verifies its own batches.
+/// About how much a check ahead verifies in one step. A read that is expected to be shorter gets no
+/// check in the background.
 pub(in crate::storage) const SLICE_BYTES: u64 = 256 << 10;
 
 /// A check ahead expires this long after it was planned, because the disk may change afterwards.
@@ -44,7 +44,7 @@ const READERS_MAX: usize = 8;
 /// next.
 ///
 /// `bytes` starts as an empty range at the position of that fetch, and grows until it reaches
-/// `planned_end`.
+/// `planned_end`. A batch that cannot be verified ends the check early, by lowering `planned_end`.
 #[derive(Debug, Clone)]
 pub(in crate::storage) struct CheckAhead {
     /// The base offset of the segment.
@@ -112,9 +112,9 @@ impl ChecksAhead {
         self.checks.len() - 1
     }
 
-    /// Makes sure that there is a check that begins with the batch `first` and ends at the position
-    /// `planned_end`, and returns its index in `checks`. An existing check keeps its progress.
-    /// Expired checks are dropped.
+    /// For a fetch that has arrived: makes sure that there is a check that begins with the batch
+    /// `first` and ends at the position `planned_end`, and returns its index in `checks`. An
+    /// existing check keeps its progress. Expired checks are dropped.
     pub(in crate::storage) fn add_or_extend(
         &mut self,
         first: &Found,
@@ -180,22 +180,23 @@ impl ChecksAhead {
 /// previous period count as recent. So two offsets are enough. For example, a record that is
 /// published at 12:00:10 is recent until 12:01:00.
 ///
-/// If the wall clock jumps forward, records lose their trust early. If it jumps back, they may keep
-/// or regain it, but only while it shows the period of the last publication or the one after.
+/// If the wall clock jumps forward, records lose their trust early. If it jumps back into `period`
+/// or the one after it, they may stay recent for longer.
 #[derive(Debug)]
 pub(in crate::storage) struct Recent {
     /// The number of the period in which [`Recent::note`] was last called.
     period: u64,
     /// The first offset that was published in `period`.
     period_start: i64,
-    /// The first offset that was published in the period before; the same as `period_start` if
-    /// there is none.
+    /// The first offset that was published in the period just before `period`; the same as
+    /// `period_start` if [`Recent::note`] was not called in that one.
     previous_period_start: i64,
 }
 
 impl Default for Recent {
     fn default() -> Self {
         Self {
+            // No real time is in this period, so the first `note` with one starts a new period.
             period: UNKNOWN_MS / PERIOD_MS,
             period_start: NONE_RECENT,
             previous_period_start: NONE_RECENT,
@@ -210,6 +211,8 @@ impl Recent {
     pub(super) fn note(&mut self, offset: i64, now_ms: u64) {
         let period = now_ms / PERIOD_MS;
         if period != self.period {
+            // If exactly one period has begun, `first_offset` gives the old `period_start`, whose
+            // records stay recent. Otherwise it gives `NONE_RECENT`, and `min` picks `offset`.
             self.previous_period_start = self.first_offset(now_ms).min(offset);
             (self.period, self.period_start) = (period, offset);
         }

@@ -64,8 +64,9 @@ impl<F: Fs> Log<F> {
     fn restore_files(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
         let written_offset = self.marks.written().offset;
         if !self.health.takes_appends() && written_offset > self.segments.active.base {
-            // The log may be read-only because a failed roll could not delete the segment that it
-            // had begun to create at this offset. Try again.
+            // The active segment has records, so this append may have tried to roll at their end.
+            // If that roll failed and could not delete its new files, it made the log read-only.
+            // Try again to delete them. It is no error if they do not exist.
             self.remove_segment(written_offset)?;
             self.context.fs.sync_dir(&self.dir)?;
         }
@@ -92,6 +93,7 @@ impl<F: Fs> Log<F> {
         // fails, readers can then go on reading it up to the savepoint.
         self.context.handles.forget(self.id, savepoint.base);
         let bytes = savepoint.extent.bytes;
+        // This replaces the segment's entry by one with the smaller size.
         self.segments.insert(savepoint.base, bytes, last_append_ms);
 
         // Delete the newest segment first, so that an error or a crash leaves no gap in the log.
@@ -117,6 +119,7 @@ impl<F: Fs> Log<F> {
             last_append_ms,
         )?;
         self.segments.active.must_roll = savepoint.must_roll;
+        // It is active now, so take it off the list of sealed segments.
         self.segments.unseal(savepoint.base);
         self.update_size_limit();
         Ok(())

@@ -8,12 +8,16 @@
 //! 2. Sync the sealed segment's `.log` file and indexes. The log's durable end, and with it the
 //!    recovery point, then moves to the end of that segment.
 //!
-//! [`Log::background`] runs one job at a time on other threads. [`Log::sync`], which the broker
-//! calls periodically under `<n>ms`, cannot wait for that, and does the remaining jobs on the event
-//! loop with [`Log::sync_directory`] and [`Log::sync_oldest`].
+//! There are two ways to do the jobs:
+//!
+//! | Way | Job 1 | Job 2 |
+//! |---|---|---|
+//! | on other threads, one at a time | [`Log::background`] | [`Log::background`] |
+//! | blocking, as for [`Log::sync`] | [`Log::sync_directory`] | [`Log::sync_oldest`] |
 //!
 //! A roll also changes the file `append-times`, which says when each sealed segment was last
 //! appended to, for retention. That file may lag behind the log, and is written along with job 1.
+//! Under `--fsync always`, the roll itself calls [`Log::write_append_times_if_due`].
 
 #![forbid(unsafe_code)]
 
@@ -64,7 +68,8 @@ enum Syncing {
 pub(in crate::storage) struct Unsynced<F: Fs> {
     /// The sealed segments that need a sync, oldest first.
     pub(super) segments: VecDeque<UnsyncedSegment<F>>,
-    /// How many segments were created since the directory was last synced.
+    /// How many segments were created since the directory was last synced. Job 1 is needed unless
+    /// this is 0.
     new_segments: usize,
     syncing: Option<Syncing>,
     /// A background write of `append-times` that is not part of a directory sync.
@@ -99,6 +104,7 @@ impl<F: Fs> Unsynced<F> {
     /// the `.log` file of the oldest, which becomes the active segment again, and whose descriptor
     /// may still have a failed write to report.
     pub(super) fn take_from(&mut self, base: i64) -> Option<SegmentFile<F>> {
+        // Keep the segments that end at or before `base`.
         let kept = self
             .segments
             .partition_point(|sealed| sealed.next_base <= base);
@@ -125,7 +131,7 @@ impl<F: Fs> Unsynced<F> {
         self.append_times_write.take_if(Task::is_over);
     }
 
-    /// Abandons a running segment sync, so that deleting the log does not wait for it.
+    /// Abandons a running segment sync, so that dropping the log does not wait for it.
     pub(super) fn detach_sync(&mut self) {
         if let Some(Syncing::Segment { log, indexes, .. }) = self.syncing.take() {
             log.leave();
@@ -236,10 +242,12 @@ impl<F: Fs> Log<F> {
         match self.unsynced.syncing.take() {
             None => Ok(()),
             Some(Syncing::Directory { new_segments, task }) => match task.wait() {
-                // Try again on the event loop, which has a descriptor in reserve.
+                // The other thread could not open the directory. Try again on the event loop, which
+                // has a descriptor in reserve.
                 Err(error) if error.is_out_of_descriptors() => self.sync_directory(),
                 result => {
                     self.check_directory_sync(result)?;
+                    // Segments that were created while the sync ran need another one.
                     let remaining = self.unsynced.new_segments.saturating_sub(new_segments);
                     self.unsynced.new_segments = remaining;
                     Ok(())
@@ -253,6 +261,7 @@ impl<F: Fs> Log<F> {
                         return Err(Error::io("fdatasync", &path)(error));
                     }
                 }
+                // `Ok` includes failed index syncs, which only cause a rebuild.
                 if let Ok(failed_indexes) = indexes.wait() {
                     return self.note_segment_synced(base, failed_indexes);
                 }
@@ -270,13 +279,15 @@ impl<F: Fs> Log<F> {
     }
 
     /// Completes job 2 after the background sync of the segment at `base`. There is nothing to do
-    /// if retention or compaction has removed that segment meanwhile.
+    /// if that segment has left the queue meanwhile: it was removed, or [`Log::sync_oldest`] synced
+    /// it.
     fn note_segment_synced(&mut self, base: i64, failed: FailedIndexes) -> Result<(), Error> {
         let has_base = |segment: &mut UnsyncedSegment<F>| segment.files.base == base;
         let Some(segment) = self.unsynced.segments.pop_front_if(has_base) else {
             return Ok(());
         };
-        // If the file was closed meanwhile, the sync that closed it must have succeeded too.
+        // An idle file is synced and closed to save descriptors (see `note_rest`). If that happened
+        // meanwhile, that sync must have succeeded too.
         self.check_data_sync(segment.files.log.confirm_sync())?;
         self.drop_failed_indexes(base, failed);
         self.note_durable_below(segment.next_base);
@@ -288,7 +299,7 @@ impl<F: Fs> Log<F> {
     pub(in crate::storage) fn poll_directory_sync(&mut self) -> bool {
         while self.unsynced.new_segments > 0 {
             let has_more = self.background();
-            // The log has become read-only, or no descriptor is free.
+            // `background` gives up if the log has become read-only, or no descriptor is free.
             let is_stuck = !has_more && self.unsynced.new_segments > 0;
             if self.is_syncing() || is_stuck {
                 return false;
@@ -305,8 +316,10 @@ impl<F: Fs> Log<F> {
     pub fn wait_for_names(&mut self) -> Result<(), Error> {
         self.unsynced.wait_for_append_times();
         self.finish_directory_sync()?;
+        // Retention renames the files of a segment before it deletes them.
         self.renames.wait_for_deletion_renames();
         self.snapshots.wait();
+        // Compaction renames its output over the segments that it replaces.
         self.end_replacement()
     }
 
@@ -376,8 +389,9 @@ impl<F: Fs> Log<F> {
         self.check_data_sync(segment.files.log.sync_data())?;
         self.drop_failed_indexes(segment.files.base, sync_indexes(&segment.files));
         // Records above the high watermark may belong to an all-or-nothing append that continues in
-        // the next segment. If the sync of that segment fails, the whole append is refused, so its
-        // first part must not count as durable yet.
+        // the next segment (`undo.rs`). If the sync of that segment fails, the whole append is
+        // refused, so its first part must not count as durable yet. For example, with an append of
+        // offsets 90 to 119 that rolled at 100, the durable end must not stop at 100.
         if segment.next_base <= self.high_watermark() {
             self.note_durable_below(segment.next_base);
         }

@@ -65,6 +65,7 @@ impl<F: Fs> Log<F> {
         if result.is_ok() {
             let active = &self.segments.active;
             self.marks.note_written(active.base, active.written.bytes);
+            // The producers' sequence numbers were provisional until their batches were written.
             self.producer_state().confirm_write(bytes);
             pace_writeback(&mut self.segments.active, &self.context);
         } else {
@@ -82,8 +83,8 @@ impl<F: Fs> Log<F> {
     fn write_batches(&mut self, batches: &[u8]) -> Result<(), Error> {
         // A leader epoch must be durable before any batch that carries it.
         self.context.checkpoints.store_leader_epochs()?;
-        // An idle file may have been synced and closed to save descriptors. Fail if that sync
-        // failed.
+        // An idle file may have been synced and closed to save descriptors. `note_rest` returns the
+        // error of that sync, if it failed.
         self.note_rest()?;
         let active = &mut self.segments.active;
         if active.layout == Layout::V3 {
@@ -145,8 +146,8 @@ impl<F: Fs> Log<F> {
     }
 }
 
-/// After a write, requests writeback if at least [`WRITEBACK_BYTES`] have accumulated and the
-/// policy does not sync in this turn anyway.
+/// After a write, requests writeback if at least [`WRITEBACK_BYTES`] are waiting for it. Under
+/// `--fsync always` it does nothing, because the sync follows in this turn.
 fn pace_writeback<F: Fs>(active: &mut Active<F>, context: &LogContext<F>) {
     let (from, now_ms) = (active.writeback_from, active.last_append_ms);
     let waiting_bytes = active.written.bytes - from;
