@@ -17,15 +17,25 @@
 //! | `journal` | copies of small appends, so that one sync covers many partitions | |
 //! | `data_dir` | checkpoints, topics and all other files | `LogManager` |
 //!
+//! Terms that all folders use:
+//!
+//! - A *position* is a byte count from the start of a segment's `.log` file.
+//! - `base` is a segment's base offset, which also identifies the segment.
+//! - Records are *published* when the high watermark passes them, so that readers can see them.
+//! - A segment's `Layout` is its record format. Format 3 is Kafka's record batch. Formats 1 and 2
+//!   are this broker's own, and store single records, each of which counts as a batch.
+//! - The *text protocol* (`Line` in names) is the broker's own, which it serves beside Kafka's.
+//!
 //! The engine keeps these invariants, and each has a test:
 //!
 //! 1. The base offsets of the segments rise strictly, and equal their file names.
 //! 2. Every segment but the last is *sealed*: it takes no appends, and its index files have no
 //!    preallocated space. Under `fsync=always`, a segment is synced before the next one exists.
 //! 3. The entries of an offset index rise strictly, and each points to the start of a batch.
-//! 4. A lookup scans fewer bytes than `index.interval.bytes` plus one batch.
-//! 5. A read at any offset from the log start to the log end returns the first existing record at
-//!    or above that offset.
+//! 4. A lookup in an undamaged segment scans fewer bytes than `index.interval.bytes` plus one
+//!    batch.
+//! 5. A read at any offset from the log start to the high watermark returns the first existing
+//!    record at or above that offset, unless damage lies before that record.
 //! 6. The timestamps in a time index never fall.
 //! 7. The active segment is never deleted. The log start and log end offsets never decrease.
 //! 8. A crash at any moment loses no record that was acknowledged as durable.

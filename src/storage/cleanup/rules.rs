@@ -7,9 +7,13 @@
 //! 2. The log would still have at least `retention.bytes` without it.
 //! 3. It is older than `retention.ms`.
 //!
-//! [`Retention`] applies these rules to an open log, and adds two safeguards for the third. A jump
-//! of the wall clock does not make a segment older. And after a restore from a backup, a topic that
-//! the rule would empty is on *hold*: nothing in it is deleted by age for a day.
+//! Rules 2 and 3 need `delete` in `cleanup.policy`.
+//!
+//! [`Retention`] applies the rules to an open log, and adds two safeguards for rule 3:
+//!
+//! - A jump of the wall clock does not make a segment older.
+//! - After a restore from a backup, a topic that the rule would empty is on *hold*: nothing in it
+//!   is deleted by age for a day, or until an operator changes its `retention.ms`.
 
 use crate::fs::Fs;
 use crate::record::NO_TIMESTAMP;
@@ -67,8 +71,8 @@ pub fn due(
     if oldest.next_base <= log_start {
         return Some(Reason::LogStart);
     }
-    // `keeps_all` is set while the topic's configs cannot be read, as the defaults may be wrong for
-    // it.
+    // `keeps_all` is set while some of the topic's configs cannot be read. The defaults that stand
+    // in for them might delete records that the topic should keep.
     if config.keeps_all || !config.cleanup.deletes() {
         return None;
     }
@@ -106,7 +110,8 @@ pub(crate) struct Retention<'a, F: Fs> {
     high_watermark: i64,
     log_end: i64,
     is_read_only: bool,
-    /// The size of the active segment, or 0 if it cannot be sealed now.
+    /// The size of the active segment, or 0 if the log cannot roll now, because it is read-only or
+    /// has a truncation pending.
     sealable_bytes: u64,
     /// When the hold after a restore ends or has ended; `None` if this log never had one.
     hold_end_ms: Option<i64>,
@@ -114,6 +119,8 @@ pub(crate) struct Retention<'a, F: Fs> {
 
 impl<F: Fs> Log<F> {
     pub(crate) fn retention(&self) -> Retention<'_, F> {
+        // The log's first leader epoch tells whether it was created after the restore. If so, it
+        // has no hold.
         let restored = self.context.restored.borrow();
         let hold_end_ms = restored.as_ref().and_then(|restored| {
             restored.hold_end_ms(&self.topic, self.config.retention_ms, self.epochs.first())
@@ -150,11 +157,12 @@ impl<F: Fs> Retention<'_, F> {
         now_ms: i64,
     ) -> Option<Reason> {
         if self.hold_left_ms(now_ms).is_some() {
-            // Nothing is old at the earliest possible time, so only the other rules can apply.
+            // Passing `i64::MIN` as the current time means that no record is old enough for rule 3.
             return due(facts, bytes, self.log_start, self.config, i64::MIN);
         }
-        // `age_ms` leaves out jumps of the wall clock. Give `due` the time that the clock would
-        // show without them.
+        // Give `due` the time that the wall clock would show without its jumps. For example, if it
+        // jumps a year ahead a minute after the last append, `age_ms` is still one minute. Jumps
+        // that happened more than `retention.ms` ago no longer matter.
         let steady_now_ms = match facts.time() {
             Some(time) => {
                 let age_ms = self.context.age_ms(time, now_ms, self.config.retention_ms);
@@ -165,7 +173,8 @@ impl<F: Fs> Retention<'_, F> {
         due(facts, bytes, self.log_start, self.config, steady_now_ms)
     }
 
-    /// The time at which `retention.ms` deletes a segment; `None` if it never does.
+    /// The time at which `retention.ms` deletes a segment, but not before the hold ends. `None` if
+    /// the log deletes nothing by age, or the segment's time is unknown.
     pub(super) fn expiry(&self, facts: &SegmentFacts) -> Option<i64> {
         let config = self.config;
         let expires = config.cleanup.deletes() && !config.keeps_all && config.retention_ms >= 0;
@@ -187,9 +196,9 @@ impl<F: Fs> Retention<'_, F> {
         (left_ms > 0).then_some(left_ms)
     }
 
-    /// Whether the log should roll now, because only sealed segments can be deleted. That is so if
-    /// the active segment is due itself, or has had no append for `segment.ms` by the broker's
-    /// clock.
+    /// Whether the log should roll without waiting for an append, because only sealed segments can
+    /// be deleted or compacted. That is so if the active segment is due itself, or has had no
+    /// append for `segment.ms` (or for `max.compaction.lag.ms`, if that is less and applies).
     pub(super) fn must_seal(&self, now_ms: i64) -> bool {
         let idle_ms = now_ms.saturating_sub(self.segments.active.last_append_ms);
         let is_idle = idle_ms >= self.config.segment_ms_in_force();
@@ -209,8 +218,9 @@ impl<F: Fs> Retention<'_, F> {
         if self.is_read_only {
             self.bytes
         } else if self.last_stable_offset < self.high_watermark {
-            let first = self.segments.floor(self.last_stable_offset);
-            self.segments.sealed_bytes_in(first..) + self.segments.active.size()
+            // A transaction is open, and begins in this segment.
+            let first_held = self.segments.floor(self.last_stable_offset);
+            self.segments.sealed_bytes_in(first_held..) + self.segments.active.size()
         } else {
             0
         }
@@ -223,8 +233,10 @@ impl<F: Fs> Retention<'_, F> {
         if self.is_read_only {
             0
         } else if end >= self.high_watermark {
+            // Everything goes, including the active segment if the log can roll.
             self.segments.sealed_bytes() + self.sealable_bytes
         } else {
+            // The segments before the one that holds `end`.
             self.segments.sealed_bytes_in(..self.segments.floor(end))
         }
     }

@@ -86,6 +86,7 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
     ) -> Result<BatchRun, Error> {
         let end = self.read_end(isolation);
+        // Converted batches stay in memory until they are sent, so the limit on memory applies too.
         let (memory_bytes_max, min_one_batch) = (limits.made_bytes, limits.has_to);
         if memory_bytes_max == 0 && !min_one_batch {
             return Ok(BatchRun::default());
@@ -155,8 +156,7 @@ pub(super) fn to_batches(
     (bytes, next_offset)
 }
 
-/// The result of [`Log::read_batches`]. Both exist for users of the library; the broker itself does
-/// not call that method.
+/// The result of [`Log::read_batches`], which only users of the library call.
 #[derive(Debug, Default)]
 pub struct Batches {
     /// Whole batches, one after another.

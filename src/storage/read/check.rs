@@ -2,14 +2,18 @@
 //!
 //! Such a range is never decoded, so nothing else would notice damage in it. Kafka sends whatever
 //! the file holds. This broker first verifies each batch's checksum, and also its leader epoch,
-//! which the checksum does not cover. It skips the batches of the last 30 to 60 seconds, which were
-//! verified when they were appended, and those that `check_ahead.rs` has just verified.
+//! which the checksum does not cover. Two kinds of batches are *trusted*, and need no check, unless
+//! the log has shown damage:
+//!
+//! - those of the last 30 to 60 seconds, which were verified when they were appended,
+//! - those that `check_ahead.rs` has just verified in the background (*checked ahead*).
 //!
 //! The lookup verifies the first batch of a range, and returns an error if it is damaged. This file
 //! verifies the others, and ends the range before the first damaged one. So if batch 3 of 5 is
 //! damaged, one fetch returns batches 1 and 2, and the next fetch gets the error.
 //!
-//! A damaged leader epoch loses no records: the batch is sent as a copy with the epoch corrected.
+//! A damaged leader epoch loses no records. It ends the range too, but the next fetch gets that
+//! batch alone, as a copy with the epoch corrected.
 
 use std::io;
 use std::ops::Range;
@@ -59,7 +63,7 @@ impl<F: Fs> Log<F> {
         } else if self.context.checks_reads.get() {
             self.trust.recent.first_offset(self.context.turn_ms.get())
         } else {
-            // The checks are switched off, so everything is trusted.
+            // The checks are switched off, by a broker setting or by `counting`.
             0
         }
     }
@@ -91,8 +95,8 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Runs `count` with the checks switched off. It is for reads that only measure how many bytes
-    /// are available, and send none of them.
+    /// Runs `count` with the checks switched off, unless the log has shown damage. It is for reads
+    /// that only measure how many bytes are available, and send none of them.
     pub(crate) fn counting<T>(&mut self, count: impl FnOnce(&mut Self) -> T) -> T {
         let checks_reads = self.context.checks_reads.replace(false);
         let counted = count(self);
@@ -114,7 +118,8 @@ impl<F: Fs> Log<F> {
         let now_ms = self.context.turn_ms.get();
         let offset_after_first = first.head.last_offset + 1;
 
-        // Start after the batches that were checked ahead, or else after the first batch.
+        // Start after the batches that were checked ahead, or else after the first batch, whose
+        // checksum the lookup has verified.
         let checked_ahead = self.trust.ahead.take(base, first.position, now_ms);
         let start = match checked_ahead {
             Some(end) if !self.health.is_damaged => end,
@@ -124,6 +129,8 @@ impl<F: Fs> Log<F> {
             },
         };
         let checked = self.with_segment(base, |segment| {
+            // Verify the copy that will be sent: the tail cache (the newest writes, kept in memory)
+            // if the range begins in it, and otherwise the file.
             segment.window.use_cache_from(first.position);
             if segment.has_wrong_epoch(first.position, &self.epochs)? {
                 return Ok(Checked::WrongFirstEpoch);
@@ -138,8 +145,10 @@ impl<F: Fs> Log<F> {
             return Ok((corrected, offset_after_first));
         };
 
-        // The candidate's next offset comes from the header after the range, which may be damaged.
-        // So it is used only if a check ahead has covered that header, or if there is none.
+        // Send the whole candidate if a check ahead went beyond it, or if everything up to the end
+        // of the segment is verified. Otherwise send what is verified, and continue at the offset
+        // after it. That applies even if it is the whole candidate, because `candidate.next_offset`
+        // may come from the header of the following batch, which has not been verified.
         let segment_size = self.visible_end(base).position;
         let is_next_header_verified = verified.position > candidate.end;
         let is_at_segment_end = verified.position == segment_size;
@@ -155,8 +164,7 @@ impl<F: Fs> Log<F> {
             self.trust.ahead.plan(base, next_bytes, next_offset, now_ms);
         }
 
-        // If the bytes were checked in the tail cache (the newest writes, kept in memory), they
-        // must be sent from there, whatever their size.
+        // Bytes that were verified in the tail cache must be sent from there, whatever their size.
         let copy_bytes_max = u64::MAX;
         let range = self.lend_range(base, candidate.file, first.position..end, copy_bytes_max);
         Ok((range, next_offset))
@@ -177,7 +185,7 @@ impl<F: Fs> Log<F> {
             Ok((head.base_offset, batch.to_vec()))
         })?;
         set_place(&mut bytes, offset, self.epochs.epoch_at(offset));
-        // The range of lost offsets is empty.
+        // No record is lost, so the damage is reported for the empty range `offset..offset`.
         self.report_damage(base, position, offset, offset);
         Ok(FileRange {
             position: 0,
@@ -190,9 +198,9 @@ impl<F: Fs> Log<F> {
 impl<F: Fs> Segment<'_, F> {
     /// Verifies batches from the position of `walk` on. Returns the end of the last good one.
     ///
-    /// It stops at the first batch that begins at or after the position `work_limit`, extends
-    /// beyond the position `range_end`, or is damaged or unreadable. Errors are not returned,
-    /// because the read that begins at that batch reports them.
+    /// Both limits are positions. A batch must *begin* before `work_limit`, which bounds the time
+    /// spent, and *end* by `range_end`. The check stops at the first batch that does not, or that
+    /// is damaged or unreadable. It returns no error: the read that begins at that batch will.
     pub(super) fn check_batches(
         &mut self,
         mut walk: Walk,
@@ -221,7 +229,8 @@ impl<F: Fs> Segment<'_, F> {
                 return verified_end;
             }
 
-            // A fast path for the batches that this read has brought into memory as well.
+            // Reading that batch has usually buffered the following ones too. `pass_consecutive`
+            // verifies their checksums in one go, as long as they meet the same conditions.
             let start = walk.position();
             walk.pass_consecutive(&self.window, |position, batch| {
                 position < work_limit
@@ -251,8 +260,9 @@ impl<F: Fs> Segment<'_, F> {
         Ok(head.is_some_and(|head| epochs.correction(&head).is_some()))
     }
 
-    /// The position up to which one read can verify `range` without waiting for the disk. It halves
-    /// the range until all of it is in the page cache.
+    /// The position up to which one read should verify `range`, so as not to wait for the disk. It
+    /// takes at most [`CHECK_BYTES_MAX`], and halves that until all of it is in the page cache, or
+    /// it is no more than [`PREFETCHED_BYTES`].
     pub(super) fn cached_end(&self, range: Range<u64>) -> u64 {
         let mut len = range.end.saturating_sub(range.start).min(CHECK_BYTES_MAX);
         while len > PREFETCHED_BYTES && !self.file.is_cached(range.start..range.start + len) {

@@ -2,15 +2,16 @@
 //!
 //! Batches older than about a minute have their checksums verified before they are sent
 //! (`check.rs`). For a consumer that reads a backlog, doing that within each fetch would lengthen
-//! every round trip, and delay other clients. So it is done in short slices, one in each iteration
-//! of the event loop:
+//! every round trip, and delay other clients. So it is done in *slices* of [`SLICE_BYTES`]:
 //!
-//! - [`Log::check_ahead`] runs in the background, while the consumer processes its last response.
+//! - [`Log::check_ahead`] verifies one slice when the event loop has time, while the consumer
+//!   processes its last response.
 //! - [`Log::check_before_read`] runs when a fetch has arrived, and verifies what is still missing.
+//!   Each call does as many slices as its work budget allows.
 //!
 //! A [`CheckAhead`] (`log/trust.rs`) holds the progress for one consumer: the `bytes` and `offsets`
-//! verified so far, and the position at which it ends. The read that it was made for skips those
-//! bytes. It serves only that one read, and expires within seconds.
+//! verified so far, and the position `planned_end` at which to stop. The read that it was made for
+//! does not verify those bytes again. It serves only that one read, and expires within seconds.
 
 use std::io;
 
@@ -34,14 +35,15 @@ impl CheckAhead {
             self.verify_up_to(slice_end, segment, &log.epochs)
         });
         if self.bytes.end < slice_end {
-            // The next batch is damaged, unreadable or not in the page cache. End the check here,
-            // and leave that batch to the read.
+            // The next batch is damaged, unreadable, not in the page cache, or too large for the
+            // read. End the check here, and leave that batch to the read.
             self.planned_end = self.bytes.end;
         }
     }
 
     /// Extends `bytes` and `offsets` over the intact batches that begin before `slice_end`. It does
-    /// nothing if that would wait for the disk.
+    /// nothing unless the slice and all of its first batch are in the page cache. A later batch
+    /// that extends beyond `slice_end` is read whole, which may wait for the disk.
     fn verify_up_to<F: Fs>(
         &mut self,
         slice_end: u64,
@@ -73,8 +75,8 @@ impl CheckAhead {
 }
 
 impl<F: Fs> Log<F> {
-    /// Whether [`Log::check_ahead`] has work. Each read of old batches plans a check of the range
-    /// that follows it.
+    /// Whether [`Log::check_ahead`] has work. A read that had to verify its batches plans a check
+    /// of the range that follows, unless that is shorter than a slice or the log has shown damage.
     #[inline]
     pub(crate) fn wants_check_ahead(&self) -> bool {
         self.trust.ahead.checks.iter().any(CheckAhead::is_pending)

@@ -57,7 +57,7 @@ impl<F: Fs> Log<F> {
                 Outcome::PastEnd => match self.next_segment(base, from) {
                     Ok(Some(next_base)) => from = next_base,
                     Ok(None) => break,
-                    // The record was lost with the end of its segment.
+                    // The record was lost with the end of its segment: the state stays `Damaged`.
                     Err(Error::Corrupt(damage)) => {
                         explanation.position = damage.position;
                         return Ok(explanation);
@@ -121,8 +121,8 @@ impl Explanation {
         segment: &mut Segment<'_, F>,
         lost: Range<i64>,
     ) -> io::Result<()> {
-        let bytes = self.position..segment.size();
-        if let Some(found) = segment.find_in_damage(bytes, self.segment, lost.start)?
+        let (bytes, base) = (self.position..segment.size(), self.segment);
+        if let Some(found) = segment.find_in_damage(bytes, base, lost.start)?
             && !found.crc_ok
             && let Ok(Some(record)) = first_record(segment, &found, lost.start)?
             && record.offset < lost.end

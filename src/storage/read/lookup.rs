@@ -115,6 +115,7 @@ impl<F: Fs> Log<F> {
         } else {
             self.segments.next_base(base)
         };
+        // The offsets `offset..gap_end` have no batch.
         let gap_end = next.unwrap_or(published.offset);
         if offset < gap_end && self.gap_means_loss(base) {
             return Err(self.report_damage(base, self.segments.file_bytes(base), offset, gap_end));
@@ -125,13 +126,16 @@ impl<F: Fs> Log<F> {
     /// Whether offsets that are missing after the last batch of the segment at `base` would mean
     /// lost records, and so must be reported as damage. It does not say that any are missing.
     ///
-    /// Such a gap is legitimate if compaction or a repair has removed records, or if a power cut
-    /// took records that were not synced yet. The partition's file `cleaned` records these cases,
-    /// and also the losses that startup has found.
+    /// For example, the last batch ends at offset 90, and the next segment begins at 100. That gap
+    /// is legitimate if compaction or a repair has removed records, or if a power cut took records
+    /// that were not synced yet. `self.cleaned`, the partition's file of that name, records these
+    /// cases.
     pub(in crate::storage) fn gap_means_loss(&self, base: i64) -> bool {
+        // Startup has found that synced records are missing after this segment.
         let is_recorded_loss = self.cleaned.lost().any(|lost| lost == base);
+        // `is_there`: compaction or a repair has removed records from this log at some time.
         let may_be_cleaned = self.config.cleanup.compacts() || self.cleaned.is_there();
-        // A power cut took the unsynced end of a "short" segment.
+        // `is_short`: a power cut took the unsynced end of this segment.
         let may_have_gaps = may_be_cleaned || self.cleaned.is_short(base);
         // The segment with the high watermark has no fixed end yet.
         let has_fixed_end = base != self.marks.published().base;

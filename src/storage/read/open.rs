@@ -47,6 +47,7 @@ impl<F: Fs> Log<F> {
             (&sealed.log, &sealed.index, &sealed.time, sealed.layout)
         };
         let end = self.visible_end(base);
+        // The newest bytes of the segment, if they are in memory and need not be read.
         let tail = self.cached_tail(base);
         let buffer = self.context.read_buffer.take();
         // A `Window` is a buffered reader of the file, up to a position.
@@ -75,7 +76,8 @@ impl<F: Fs> Log<F> {
 
     /// The end of a segment, as readers see it. The segment that has the high watermark ends there.
     ///
-    /// A segment after that one is not limited here, so callers must keep readers out of it.
+    /// The log may have rolled since the high watermark last rose. For such a later segment this
+    /// returns its real end, although none of it is published, so callers must keep readers out.
     #[inline]
     pub(super) fn visible_end(&self, base: i64) -> Boundary {
         let published = self.marks.published();
@@ -94,12 +96,14 @@ impl<F: Fs> Log<F> {
 
     /// The files of a sealed segment, from the broker's cache of open segments if possible.
     pub(in crate::storage) fn open_sealed(&self, base: i64) -> io::Result<Rc<SealedFiles<F>>> {
-        // While retention or compaction renames the files, they cannot be opened by name.
+        // While retention or compaction renames a segment's files, they cannot be opened by name,
+        // so `renames` keeps them open.
         if let Some(files) = self.renames.files_of(base) {
             return Ok(files);
         }
         let open_files = || {
-            // A time index that no longer has its remembered checksum is rebuilt.
+            // The log remembers a checksum of each time index. `open` rebuilds an index that does
+            // not match it, and `trust_time_index` remembers the checksum of the result.
             let checksum = self.segments.append_times().index_checksum(base);
             let files = SealedFiles::open(&self.context.fs, &self.sealed_name(base), checksum)?;
             self.segments.trust_time_index(base, &files);

@@ -91,7 +91,7 @@ impl<F: Fs> Log<F> {
     pub fn index_probes(&mut self, base: i64, offset: i64) -> Result<Vec<IndexRow>, Error> {
         self.with_segment(base, |segment| {
             let (entries_up_to_offset, _) = segment.index.search_offset(segment.relative(offset));
-            // The result of a binary search determines which entries it has visited.
+            // The result of a binary search determines its path, which `probed` retraces.
             let visited = probed(segment.index.len(), entries_up_to_offset);
             Ok(index_entries(segment, visited))
         })
@@ -127,7 +127,8 @@ impl<F: Fs> Log<F> {
     /// The summary of one segment. That of a sealed segment is read from its files once, and
     /// cached.
     pub(super) fn segment_info(&mut self, base: i64) -> Result<SegmentInfo, Error> {
-        // An empty active segment is not opened, because after a failed roll it may have no file.
+        // The active segment is empty if its base is the next offset to assign. It is then not
+        // opened, because after a failed roll it may have no file.
         if base == self.segments.active.base && base >= self.marks.next() {
             return Ok(SegmentInfo {
                 base_offset: base,
@@ -165,7 +166,8 @@ impl<F: Fs> Log<F> {
             .offset
             .abs_diff(self.log_start_offset());
         let mut removed = 0;
-        // Compaction has counted the records that it kept in each segment.
+        // Compaction has counted the records that it kept in each segment. If the log starts inside
+        // a segment, this is an estimate: it takes the kept records to lie above the log start.
         for (&base, &kept) in self.cleaned.records() {
             if !self.segments.sealed().contains_key(&base) {
                 continue;

@@ -26,8 +26,8 @@ use crate::storage::segment::range::RangeEnd;
 pub struct BatchLimits {
     /// The largest total size of the batches.
     pub max_bytes: u64,
-    /// How many of those bytes may be held in memory until they are sent, because they were
-    /// converted or come from a cache. A range of a file does not count.
+    /// The limit on memory: how many of those bytes may be held there until they are sent, because
+    /// they were converted or come from a cache. A range of a file does not count.
     pub made_bytes: u64,
     /// Whether the first batch is returned whatever its size: Kafka's `minOneMessage`.
     pub has_to: bool,
@@ -138,8 +138,9 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
         protocol: Protocol,
     ) -> Result<Option<Candidate<F::File>>, Error> {
-        // The high watermark always lies at the end of a batch. An earlier segment may have stray
-        // bytes at its end after a power cut.
+        // Readers see the segment with the high watermark only up to there, which is the end of a
+        // batch. An earlier segment may end in stray bytes after a power cut, so `range_end` must
+        // check its last headers.
         let ends_with_batch = first.base == self.marks.published().base;
         let min_one_batch = limits.has_to;
         self.with_segment(first.base, |segment| {
@@ -149,16 +150,19 @@ impl<F: Fs> Log<F> {
             }
             let (end, next_offset) = match range_end {
                 RangeEnd::Before(next) => (next.position, next.offset),
-                // The segment may have lost its last records. A line client continues at the offset
-                // that it is given, and must not be led past such a loss. A Kafka client continues
-                // after the last batch that it received.
+                // Suppose that the batches end at offset 90, the next segment begins at 100, and
+                // the records between were lost. A client of the text protocol continues at the
+                // offset that it is told, so it must be told 90, where it gets the error. A Kafka
+                // client continues after the last batch that it received anyway.
                 RangeEnd::SegmentEnd
                     if protocol != Protocol::Kafka && self.gap_means_loss(first.base) =>
                 {
                     (segment.size(), segment.intact_end_offset()?)
                 }
+                // `upper` is the next segment's base offset, or the high watermark.
                 RangeEnd::SegmentEnd => (segment.size(), segment.bounds.upper),
             };
+            // Have the bytes after the range loaded for the reader's next fetch.
             segment.read_ahead(first.position..end, limits.max_bytes);
             Ok(Some(Candidate {
                 file: Rc::clone(segment.file),
@@ -169,12 +173,14 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// Ends `candidate` before the batch that begins at `offset`.
+    /// Ends `candidate` before the batch that begins at `offset`, the end of what the client may
+    /// read.
     fn shorten(&mut self, candidate: &mut Candidate<F::File>, offset: i64) -> Result<(), Error> {
         match self.lookup_or_rebuild(offset, self.send_purpose())?.outcome {
             Outcome::Found(Found { position, .. }) | Outcome::Damaged { position, .. } => {
                 candidate.end = candidate.end.min(position);
             }
+            // All batches of the segment lie below `offset`.
             Outcome::PastEnd => {}
         }
         candidate.next_offset = offset;

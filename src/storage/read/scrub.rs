@@ -5,7 +5,7 @@
 //!
 //! 1. [`SegmentCheck::begin`], on the event loop, copies what the check must know from the log.
 //! 2. [`SegmentCheck::run`], on any thread, checks the next piece of the file, and collects
-//!    findings.
+//!    *findings*: the damaged ranges.
 //! 3. [`SegmentCheck::report_to`], on the event loop, records the findings in the log.
 //!
 //! Step 2 shares nothing with the log, and opens the files by name. Retention or compaction may
@@ -110,6 +110,7 @@ impl SegmentCheck {
             Some(sealed) if log.segments.sealed_end(base) <= published.offset => {
                 (log.segments.sealed_end(base), sealed.bytes)
             }
+            // This segment has the high watermark, so the check ends there.
             _ => (published.offset, published.position),
         };
         Some(Self {
@@ -174,8 +175,8 @@ impl SegmentCheck {
         if self.identity.is_none() || self.identity != identity(log, base) {
             return false;
         }
-        // After a failed sync, the disk is known to lack records after the synced offset. That is
-        // no damage: recovery deals with those records when the log is reopened.
+        // After a failed sync, the disk may lack the records from the synced offset on. That is not
+        // damage: recovery deals with those records when the log is reopened.
         if log.has_failed() {
             let synced_offset = log.marks.synced().offset;
             self.findings
@@ -192,7 +193,8 @@ impl SegmentCheck {
         }
         let log_start = log.log_start_offset();
         for Finding { position, lost } in self.findings.drain(..) {
-            // Both ends are compared, because the range is empty for a wrong leader epoch.
+            // Damage in deleted records does not matter. `lost.end` alone would not tell: a wrong
+            // leader epoch in the log's first batch gives the empty range `log_start..log_start`.
             let is_below_log_start = lost.start < log_start && lost.end <= log_start;
             if !is_below_log_start {
                 log.report_damage(base, position, lost.start, lost.end);
@@ -207,8 +209,8 @@ impl SegmentCheck {
         let Some(mut check) = Self::begin(log, offset) else {
             return;
         };
-        // This is enough to reach the end of the segment. The limit ends the loop if runs keep
-        // failing without counting as damage: for lack of descriptors, or between successful runs.
+        // Enough runs to reach the end of the segment. Without a limit the loop might never end,
+        // because a run that fails for lack of file descriptors does not count in `failures`.
         let runs_max = check.size / RECHECK_BYTES + u64::from(READ_ATTEMPTS);
         for _ in 0..runs_max {
             check.run(&log.context.fs, RECHECK_BYTES);
@@ -243,6 +245,7 @@ impl SegmentCheck {
             &segment_file(&self.dir, self.offsets.start, "index"),
             OpenMode::Read,
         )?;
+        // `data_end` leaves out a hole at the end of the file. No index is larger than its segment.
         let len = file.data_end()?.min(self.size).min(INDEX_BYTES_MAX);
         let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
         file.read_at(&mut bytes, 0)?;
@@ -279,14 +282,16 @@ impl SegmentCheck {
         let mut verifier = Verifier::new(walk.layout(), Depth::Epochs(&self.epochs));
         let start = walk.position();
         while !self.is_done {
-            // At the end of the file, one more step is free, and finishes the check.
+            // At the end of the file, go on even if `bytes` is used up: one more step
+            // finishes the check.
             let is_at_end = walk.position() == self.size;
             if walk.position() - start >= bytes && !is_at_end {
                 break;
             }
             match walk.step(window, &self.index_entries)? {
                 Step::Entry { position, head } => {
-                    // The walk has verified the batch's checksum, which leaves its leader epoch.
+                    // The walk has verified the batch's checksum. `verifier` checks its leader
+                    // epoch, and sets `corrected_epoch` if that is wrong.
                     if let Verdict::Batch(batch) = verifier.check(window, position, &head)?
                         && batch.corrected_epoch.is_some()
                     {
@@ -306,6 +311,7 @@ impl SegmentCheck {
                 // Stray bytes between batches have cost no record.
                 Step::Damage(_) => {}
                 Step::End => {
+                    // `expected` is the offset at which a further batch would begin.
                     let missing = walk.expected()..self.offsets.end;
                     if self.gap_means_loss && !missing.is_empty() {
                         self.findings.push(Finding {
