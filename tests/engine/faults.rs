@@ -434,6 +434,49 @@ fn a_batch_across_segments() {
     );
 }
 
+/// Each roll of `_schemas` syncs, also in the middle of a batch that is then undone.
+#[test]
+fn a_batch_that_fails_after_its_rolls_have_synced_leaves_no_trace() {
+    let start = |fs: &Faulty| {
+        World::start_topic("_schemas", fs, FsyncPolicy::Never, small_config(), NOW).unwrap()
+    };
+    let record = |number: i64| Rec::new(NOW, format!("{number:060}").as_bytes());
+    let (kept, refused): (Vec<Rec>, Vec<Rec>) = (
+        (0..8).map(record).collect(),
+        (100..125).map(record).collect(),
+    );
+    let mut undone = 0;
+    for at in 0.. {
+        let fs = FaultFs::new(MemFs::new());
+        let mut world = start(&fs);
+        world.put(&kept[..7], NOW);
+        fs.arm(Fault {
+            at,
+            from_then_on: false,
+            kind: FaultKind::NoSpace,
+            reads: false,
+        });
+        let result = world.log.append_batch(refused.iter().map(Rec::borrow), NOW);
+        if fs.struck() == 0 {
+            break;
+        }
+        if result.is_ok() || world.log.is_read_only() {
+            continue;
+        }
+        undone += 1;
+        world.put(&kept[7..], NOW);
+        world.dir.checkpoints().write_recovery_point().unwrap();
+
+        let mut world = start(&FaultFs::new(fs.inner().kill()));
+        let (found, damage) = read_all(&mut world.log);
+        let found: Vec<Rec> = found.into_iter().map(|(_, record)| record).collect();
+        assert!(found == kept, "operation {at}: {} records", found.len());
+        assert!(damage.is_empty(), "operation {at}: {damage:?}");
+        assert_eq!(world.log.log_end_offset(), 8, "operation {at}");
+    }
+    assert!(undone > 0);
+}
+
 #[test]
 fn many_rolls_and_their_background_syncs() {
     at_every_operation(

@@ -137,13 +137,24 @@ impl World {
         config: LogConfig,
         now_ms: i64,
     ) -> Result<Self, Error> {
+        Self::start_topic(TOPIC, fs, fsync, config, now_ms)
+    }
+
+    /// As [`World::start`], for a topic whose name changes what its log does.
+    pub fn start_topic(
+        name: &str,
+        fs: &Faulty,
+        fsync: FsyncPolicy,
+        config: LogConfig,
+        now_ms: i64,
+    ) -> Result<Self, Error> {
         let mut dir = DataDir::lock(fs.clone(), Path::new(ROOT))?;
         let is_clean = dir.begin()?;
         let loaded = dir.load_topics()?;
         dir.ensure_spare()?;
         if loaded.topics.is_empty() {
             let topic = TopicFile {
-                name: TOPIC.to_owned(),
+                name: name.to_owned(),
                 partitions: 1,
                 id: None,
                 configs: Vec::new(),
@@ -165,7 +176,7 @@ impl World {
         let (log, report) = Log::open(
             &context,
             Path::new(ROOT),
-            TOPIC,
+            name,
             0,
             config,
             StartFrom { is_clean },

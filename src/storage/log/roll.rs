@@ -172,15 +172,18 @@ impl<F: Fs> Log<F> {
             self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction();
         let protects_schema_ids = self.topic == crate::api::SCHEMAS_TOPIC;
         if protects_transaction || protects_schema_ids {
-            self.sync_written()?;
+            // The recovery point must wait for `after_rolls`. It never moves back, but this roll may
+            // yet be undone, together with the last records that are synced here.
+            self.sync_segments()?;
         }
         Ok(())
     }
 
     /// The second step of one or more rolls. Takes a producer snapshot if one is needed, to be
-    /// written once its records are durable. The rest depends on `--fsync`:
+    /// written once its records are durable, and raises the recovery point to the durable end. The
+    /// rest depends on `--fsync`:
     ///
-    /// - Under `always`, the sealed segment is durable. This raises the recovery point, and updates
+    /// - Under `always`, the sealed segment is durable. This writes the recovery point, and updates
     ///   the file `append-times` (when each sealed segment was last appended to). These files may
     ///   lag behind the log, so a failure to write them is only logged.
     /// - Otherwise [`Log::background`] does that later, as it syncs the segment. This only limits
@@ -188,9 +191,9 @@ impl<F: Fs> Log<F> {
     pub(in crate::storage) fn after_rolls(&mut self) {
         self.producer_state().snapshot_after_roll();
         self.producer_state().store_if_due();
+        self.raise_recovery_point();
         if self.context.fsync == FsyncPolicy::Always {
             self.write_append_times_if_due();
-            self.raise_recovery_point();
             // The checkpoint file has the recovery points of all logs. Startup may open the logs
             // without syncing each, and sync them together afterwards. Until then their recovery
             // points may be ahead of the disk, so the file must not be written.

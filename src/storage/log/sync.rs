@@ -24,10 +24,19 @@ impl<F: Fs> Log<F> {
         self.sync_written()
     }
 
-    /// Makes everything durable that is already written, oldest first. Earlier rolls may have left
-    /// the directory and some sealed segments unsynced (`unsynced.rs`), so those come before the
-    /// active segment.
+    /// Makes everything durable that is already written, and lets the checkpoints follow.
     pub(in crate::storage) fn sync_written(&mut self) -> Result<(), Error> {
+        let has_synced_active = self.sync_segments()?;
+        if has_synced_active {
+            self.advance_checkpoints();
+        }
+        Ok(())
+    }
+
+    /// Syncs the written records, oldest first. Earlier rolls may have left the directory and some
+    /// sealed segments unsynced (`unsynced.rs`), so those come before the active segment. Returns
+    /// whether the active segment needed a sync.
+    pub(super) fn sync_segments(&mut self) -> Result<bool, Error> {
         if !self.health.takes_appends() {
             return Err(self.refusal());
         }
@@ -36,11 +45,10 @@ impl<F: Fs> Log<F> {
             self.sync_oldest()?;
         }
         if self.marks.is_durable() {
-            return Ok(());
+            return Ok(false);
         }
         self.sync_active()?;
-        self.advance_checkpoints();
-        Ok(())
+        Ok(true)
     }
 
     /// Syncs the active segment's `.log` file. Everything before that segment must be durable

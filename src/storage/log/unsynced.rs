@@ -101,15 +101,16 @@ impl<F: Fs> Unsynced<F> {
     }
 
     /// Drops the segments from `base` on, because their rolls are being undone (`undo.rs`). Returns
-    /// the `.log` file of the oldest, which becomes the active segment again, and whose descriptor
-    /// may still have a failed write to report.
+    /// the `.log` file of segment `base`, which becomes the active segment again, and whose
+    /// descriptor may still have a failed write to report. `None` if a later roll has synced it.
     pub(super) fn take_from(&mut self, base: i64) -> Option<SegmentFile<F>> {
         // Keep the segments that end at or before `base`.
         let kept = self
             .segments
             .partition_point(|sealed| sealed.next_base <= base);
         let oldest = self.segments.drain(kept..).next();
-        oldest.map(|segment| segment.files.log)
+        let wanted = oldest.filter(|segment| segment.files.base == base);
+        wanted.map(|segment| segment.files.log)
     }
 
     /// Drops all pending segment syncs. After one sync has failed, another would prove nothing: it
