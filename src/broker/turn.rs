@@ -21,7 +21,7 @@ impl<F: Fs> Broker<F> {
         !self.store.readers.checks_ahead.is_empty()
     }
 
-    /// Runs one slice. The loop calls it when no input or output is waiting.
+    /// Runs one slice. The loop calls it at the end of a turn, if no ordinary client is waiting.
     pub(crate) fn check_ahead(&mut self) {
         self.store.readers.check_ahead(&mut self.store.logs);
     }

@@ -56,7 +56,7 @@ pub(super) struct Account {
     reserved: usize,
     output: usize,
     /// All of its bytes if it must still log in, otherwise 0.
-    pub(super) unauthenticated: usize,
+    pub(super) unauthenticated_bytes: usize,
     /// Whether it waits for a reservation, and is not read from.
     pub(super) awaits_input_memory: bool,
     response: Response,
@@ -96,7 +96,7 @@ impl Memory {
             recount.shared += account.shared;
             recount.reserved += account.reserved;
             recount.output += account.output;
-            recount.unauthenticated += account.unauthenticated;
+            recount.unauthenticated += account.unauthenticated_bytes;
         }
         let totals = |of: &Self| {
             [
@@ -186,7 +186,7 @@ impl Memory {
             0
         };
         self.unauthenticated =
-            self.unauthenticated - std::mem::replace(&mut account.unauthenticated, held) + held;
+            self.unauthenticated - std::mem::replace(&mut account.unauthenticated_bytes, held) + held;
         if session.is_blocked_on_memory() {
             self.queue_response(account, session.id());
         }
@@ -198,7 +198,7 @@ impl Memory {
         self.shared -= account.shared;
         self.reserved -= account.reserved;
         self.output -= account.output;
-        self.unauthenticated -= account.unauthenticated;
+        self.unauthenticated -= account.unauthenticated_bytes;
         if account.awaits_input_memory {
             self.input_queue.retain(|(queued, _)| *queued != id);
         }

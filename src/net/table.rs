@@ -105,8 +105,10 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.enqueue(slot);
     }
 
-    /// [`Self::reschedule`] without the recount of memory, for a connection whose buffers have not
-    /// changed. Both also stop counting a refused or closing connection against the limits.
+    /// The queueing part of [`Self::reschedule`], which is enough for a connection whose buffers
+    /// have not changed.
+    ///
+    /// Both also stop counting a refused or closing connection against the limits.
     #[inline]
     pub(super) fn enqueue(&mut self, slot: usize) {
         let (Some(connection), queues) = (self.slots.get(slot), &mut self.queues) else {
@@ -133,7 +135,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         }
     }
 
-    /// Whether a connection other than a bulk connection can continue without a further event.
+    /// Whether a connection can continue without a further event. Bulk input does not count.
     pub(super) fn has_work(&self) -> bool {
         !self.queues.input.is_empty()
             || !self.queues.flush.is_empty()

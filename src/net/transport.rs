@@ -9,7 +9,8 @@ use crate::outbox::Sink;
 
 /// A non-blocking byte stream with edge-triggered readiness.
 ///
-/// After a read or write that is short or fails with `WouldBlock`, the server does not try again until it is notified.
+/// After a read or write that is short or fails with `WouldBlock`, the server waits for the next
+/// event. `readiness.rs` has the exceptions.
 /// Dropping a transport closes it.
 pub(crate) trait Transport: Read + Sink + Debug {
     /// Bytes that were written but have not reached the peer's machine.

@@ -13,9 +13,9 @@
 //! | From | To | Function | When |
 //! |---|---|---|---|
 //! | `Open` | `Lingering` | `shut_down` | the last response is sent |
-//! | `Open` | `Dead` | `shut_down` | the same, if there is nothing to linger for |
+//! | `Open` | `Dead` | `shut_down` | the same, with nothing to linger for, or after an error |
 //! | `Open` | `Dead` | `detect_closed_peer` | the peer has gone while the session does not read |
-//! | `Lingering` | `Dead` | `discard_input` | the peer has sent EOF, and has received everything |
+//! | `Lingering` | `Dead` | `discard_input` | the peer has sent EOF and has received everything, or the read fails |
 //! | any | `Dead` | `discard_input_and_abort` | lingering is over, or the peer has not logged in |
 //! | any | `Dead` | `abort`, `fail` | an error, a reset, a timeout or a limit |
 

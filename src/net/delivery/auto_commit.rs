@@ -3,6 +3,11 @@
 //! `ack=auto` is an option of the text protocol's CONSUME, and has nothing to do with Kafka's
 //! `acks` or `enable.auto.commit`. Such a consumer acknowledges nothing: the broker commits a
 //! record once it is delivered. Until then, the connection is in the table's `auto_commit` queue.
+//!
+//! When a partition moves to another consumer, its new owner waits until the records that are in
+//! flight to the old one are committed, so that it does not repeat them. If the old one receives
+//! nothing for a minute, the broker gives up waiting. The new owner then gets those records too,
+//! and the old one stays connected.
 
 use std::time::Duration;
 
@@ -20,8 +25,7 @@ const CHECKS_PER_TURN: usize = 16;
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 const SLEEP_MAX: Duration = Duration::from_millis(100);
 
-/// When a partition moves to another consumer, its new owner waits for the records that are in
-/// flight to the old one. After this long without a delivery to the old one, that wait ends.
+/// After this long without a delivery to a partition's old owner, its new owner stops waiting.
 const REVOCATION_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// Every turn checks some of the queued consumers. An idle loop must wake up to do that.
@@ -62,7 +66,7 @@ impl AutoCommits {
         }
     }
 
-    /// Commits what a send has delivered at once, as it does to a peer on this machine.
+    /// Checks right after a send, because bytes for a peer on this machine are delivered at once.
     #[inline]
     pub(in crate::net) fn commit_after_send<F: Fs>(
         &mut self,

@@ -18,7 +18,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// A peer whose machine is silent for this long is dropped.
 const SILENCE_MAX: Duration = Duration::from_mins(2);
 
-/// About how many entries of closed connections the queue keeps.
+/// The entries of closed connections are dropped when the queue is longer than twice the number of
+/// connections plus this.
 const CLOSED_ENTRIES_MAX: usize = 1024;
 
 #[derive(Debug)]

@@ -28,16 +28,16 @@ use super::Server;
 const LARGE_INPUT_BYTES: usize = 128 << 10;
 const SMALL_INPUTS_MAX: u8 = 8;
 
-/// For this long after another client's request, bulk input is read in slices. Otherwise it is not,
-/// because slices cost more for each record than a whole read budget.
+/// For this long after another client's request, bulk input is read in slices. A bulk connection
+/// that is alone gets its whole read budget, which costs less for each record.
 const SLICING_TIME: Duration = Duration::from_millis(100);
 
 /// The smallest slice is the read budget divided by this, and at least one read.
 const SLICES_PER_BUDGET: usize = 4;
 
 /// After a long turn, the slice grows to one byte for each this many nanoseconds of the turn, so
-/// that other clients do not starve a backfill. This rate must be slower than a disk: otherwise
-/// each slice would make the next sync longer, and that the next slice larger.
+/// that other clients do not starve a backfill. This rate, about 62 MB/s, must be slower than a
+/// disk. Otherwise a larger slice would make the next sync longer, and so on without end.
 const NANOS_PER_BYTE: u128 = 16;
 
 /// The interval at which background syncs are polled.
@@ -46,7 +46,8 @@ const SYNC_POLL: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(super) struct Bulk {
     large_bytes: usize,
-    /// Whether a bulk connection was served since the last flush.
+    /// Whether a bulk connection was served since the last flush. That happens at the end of a
+    /// turn, so poll must not sleep before the next flush, even if no append is deferred.
     has_unflushed_input: bool,
     /// Whether a bulk connection needs its results from the very next flush (rule 2 in `flush.rs`).
     pub(super) must_end_deferral: bool,
@@ -103,13 +104,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.broker.is_syncing_deferred() {
             return;
         }
-        let mut slice = self.phase_work;
-        if self.bulk.has_others(self.now.mono) {
-            let took = self.clock.mono().saturating_sub(self.now.mono);
-            let share = usize::try_from(took.as_nanos() / NANOS_PER_BYTE).unwrap_or(usize::MAX);
-            let least = READ_BYTES.max(self.limits.read_budget / SLICES_PER_BUDGET);
-            slice = slice.min(share.max(least));
-        }
+        let slice = self.slice_bytes();
         // A unit of work is one byte processed, so the slice serves as both limits: on the work of
         // all bulk connections together, and on the bytes that each one reads.
         let budget = Budget::new(slice);
@@ -128,17 +123,28 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.bulk.has_unflushed_input = true;
     }
 
-    /// While only bulk connections are active, spends poll's timeout on waiting for their sync,
-    /// whose end would not wake poll. Returns the timeout that is left.
+    /// How much bulk input this turn takes.
+    fn slice_bytes(&self) -> usize {
+        if !self.bulk.has_others(self.now.mono) {
+            return self.phase_work;
+        }
+        let smallest = READ_BYTES.max(self.limits.read_budget / SLICES_PER_BUDGET);
+        let turn_time = self.clock.mono().saturating_sub(self.now.mono);
+        let earned = usize::try_from(turn_time.as_nanos() / NANOS_PER_BYTE).unwrap_or(usize::MAX);
+        earned.max(smallest).min(self.phase_work)
+    }
+
+    /// The end of a background sync does not wake poll, so the loop would notice it up to
+    /// [`SYNC_POLL`] late. If nobody else needs the loop, this waits for the sync itself instead.
+    /// Returns the timeout that is left for poll.
     #[inline]
     pub(in crate::net) fn wait_for_bulk_sync(
         &mut self,
         timeout: Option<Duration>,
     ) -> Option<Duration> {
-        if !self.broker.is_syncing_deferred()
-            || timeout != Some(SYNC_POLL)
-            || self.bulk.has_others(self.now.mono)
-        {
+        // `bulk_timeout` has chosen this timeout, unless some other work is due sooner.
+        let awaits_only_sync = self.broker.is_syncing_deferred() && timeout == Some(SYNC_POLL);
+        if !awaits_only_sync || self.bulk.has_others(self.now.mono) {
             return timeout;
         }
         self.broker.wait_for_deferred_sync(SYNC_POLL);

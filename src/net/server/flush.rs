@@ -86,15 +86,18 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         };
         self.bulk.must_end_deferral |= !can_wait_for_deferral(connection);
-        // A connection waits in only one of the two queues. It is in `flush` already if one flush
-        // was not enough for a request, such as the end of a transaction with markers to write.
-        // Such a request is not an append, so `must_end_deferral` is set, and rule 2 holds.
-        if !self.table.queues.flush.contains(slot) {
+        if self.table.queues.flush.contains(slot) {
+            // One flush was not enough for an earlier request, such as the end of a transaction. So
+            // the very next flush polls this connection, and must decide its new appends too. It
+            // will: that request is not an append, so the line above has ended the deferral.
+            debug_assert!(self.bulk.must_end_deferral, "a response overtakes its sync");
+        } else {
             self.table.queues.deferred_flush.push(slot);
         }
     }
 
-    /// What this flush may do with deferred appends.
+    /// What this flush may do with deferred appends. Only `FlushAll` is an order. With the other
+    /// two, the broker ends the deferral by itself, usually when its background sync is over.
     fn choose_deferral(&self) -> Deferral {
         if !self.broker.has_deferred() || self.bulk.must_end_deferral || self.stop.is_some() {
             // The ordinary flush: nothing is deferred, or nothing may stay deferred.
@@ -121,9 +124,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
 /// Whether the connection's responses may come several turns late. That needs both of these:
 ///
 /// - It is still a bulk connection. Any other is due a prompt response.
-/// - It awaits only appends, whose results the broker keeps. The result of an offset commit, for
-///   example, is not kept: the session asks whether the broker can write offsets right now
-///   (`Gate::commit_error`), which is the commit's result only in the turn of its flush.
+/// - It awaits only appends, whose results the broker keeps for it. Other results, such as that of
+///   an offset commit, can be read only in the turn of their flush.
 fn can_wait_for_deferral(connection: &Connection<impl Fs, impl Transport>) -> bool {
     connection.load.is_bulk() && connection.session.awaits_only_appends()
 }

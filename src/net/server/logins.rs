@@ -1,4 +1,15 @@
-//! The turn's part in security: limits for peers that must still log in, the end of pauses, and policy changes on open connections.
+//! The steps of a turn that enforce logins, permissions and quotas on open connections.
+//!
+//! - **Policy changes.** The *policy* is the users, their permissions and their quotas. When it
+//!   changes, every connection is checked again, so that a removed user cannot go on reading.
+//! - **Throttling.** The broker makes a connection wait while it is over its quota, while its
+//!   password is checked in the background, or for a delay that a fault rule has injected. No socket
+//!   event ends such a wait, so each turn asks the broker which ones are over.
+//! - **Peers without a login.** Anybody can open a connection. So that strangers cannot crowd out
+//!   users, their time, their number and their memory are limited.
+//!
+//! A peer that must log in gets an entry in `login_deadlines`. Neither its login nor its close
+//! removes that entry. It is dropped when it reaches the front of the queue.
 
 use std::collections::BinaryHeap;
 use std::path::Path;
@@ -22,7 +33,9 @@ pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_mins(1);
 const UNAUTHENTICATED_MAX: usize = 1024;
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Adds a connection of the control socket. Connection limits do not apply, so that an operator can always remove a user.
+    /// Adds a connection of the control socket, through which local commands manage users.
+    /// Connection limits do not apply, so that an operator can always remove a user. The peer must
+    /// still log in, with the secret in the data directory's `LOCK` file.
     pub(crate) fn connect_control(&mut self, transport: T, now: Now) {
         let peer = Peer::Unix(Path::new("@control").into());
         let (slot, connection) = self
@@ -44,7 +57,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Resumes the connections whose wait for a quota, a password check or an injected delay is
     /// over.
     #[inline]
-    pub(super) fn end_pauses(&mut self) {
+    pub(super) fn end_throttling(&mut self) {
         while let Some(id) = self.broker.next_unpaused(self.now) {
             if let Some((slot, connection)) = self.table.find(id) {
                 connection.session.resume_after(Event::Unpause);
@@ -69,10 +82,12 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         let mut holders = BinaryHeap::new();
         for (slot, connection) in self.table.connections() {
-            match connection.account.unauthenticated {
-                bytes if connection.stage == Stage::Dead => excess = excess.saturating_sub(bytes),
-                0 => {}
-                bytes => holders.push((bytes, slot)),
+            let bytes = connection.account.unauthenticated_bytes;
+            if connection.stage == Stage::Dead {
+                // The close phase is about to free these.
+                excess = excess.saturating_sub(bytes);
+            } else if bytes > 0 {
+                holders.push((bytes, slot));
             }
         }
         while excess > 0
@@ -91,6 +106,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
     }
 
+    /// Ends whatever the policy no longer allows. If the broker has got its first user, peers that
+    /// needed no login so far get a deadline for one.
     fn recheck_all(&mut self) {
         let turn = &mut Turn {
             gate: self.broker.gate(self.now),
@@ -117,6 +134,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             found.is_some_and(|(_, connection)| connection.session.needs_login(gate))
         };
         if queue.len() > UNAUTHENTICATED_MAX {
+            // Peers that have logged in or closed must not count against the limit.
             queue.retain(|id| needs_login(table, id));
         }
         loop {
@@ -126,6 +144,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             }) else {
                 break;
             };
+            // Otherwise the entry was only left over from a login or a close.
             if needs_login(table, id)
                 && let Some((slot, connection)) = table.find(id)
             {

@@ -34,7 +34,7 @@ pub(super) struct OutputPhase {
 }
 
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Sends to each queued connection once.
+    /// Sends to each queued connection at most once. Large output waits if the budget is spent.
     pub(super) fn send_output_queue(&mut self) {
         // On a slow disk, output that left before the sync has used part of this budget. At least
         // half of the budget remains for the responses that waited for the sync.

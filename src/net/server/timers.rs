@@ -65,7 +65,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         ])
     }
 
-    /// Whether the broker's deadline has passed, so that this turn runs `Broker::tick`. The cause
+    /// Whether the broker's deadline has passed, so that it wants `Broker::tick`. The cause
     /// may be background work, or the timeout of a long poll or a group member.
     pub(super) fn is_tick_due(&self) -> bool {
         self.broker_deadline.is_some_and(|at| at <= self.now.mono)

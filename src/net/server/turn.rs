@@ -98,7 +98,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         // This precedes the wakeups, so that a reader whose permission was revoked gets no more
         // records. It and the next two steps are in `logins.rs`.
         self.apply_policy_change();
-        self.end_pauses();
+        self.end_throttling();
         self.limit_unauthenticated();
     }
 

@@ -14,7 +14,7 @@
 //! | `BudgetSpent` | this turn has woken enough | at once |
 //! | `OutOfMemory` | memory for output is short | when it gets some (`Server::grant_memory`) |
 //! | `StreamPaused` | the peer has too much unread output | after a send (`Server::send`) |
-//! | `StreamPaused` | the peer is over its quota | when that wait ends (`Server::end_pauses`) |
+//! | `StreamPaused` | the peer is over its quota | when that wait ends (`Server::end_throttling`) |
 
 use std::collections::VecDeque;
 
