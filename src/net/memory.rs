@@ -185,8 +185,9 @@ impl Memory {
         } else {
             0
         };
-        self.unauthenticated =
-            self.unauthenticated - std::mem::replace(&mut account.unauthenticated_bytes, held) + held;
+        self.unauthenticated = self.unauthenticated
+            - std::mem::replace(&mut account.unauthenticated_bytes, held)
+            + held;
         if session.is_blocked_on_memory() {
             self.queue_response(account, session.id());
         }
