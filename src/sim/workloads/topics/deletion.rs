@@ -26,6 +26,17 @@ struct Operator {
 }
 
 impl Operator {
+    async fn start(sim: &Sim) -> Self {
+        let total_bytes = sim.settings.borrow().retention_total_bytes;
+        let mut operator = Self {
+            sim: sim.clone(),
+            client: sim.connect("operator").await,
+            oracle: Oracle::new(total_bytes.try_into().unwrap()),
+        };
+        operator.create_topics().await;
+        operator
+    }
+
     async fn create_topics(&mut self) {
         for policy in Policy::ALL {
             let settings = match policy {
@@ -50,14 +61,33 @@ impl Operator {
         let days_ago = |days: &[i64]| sim.now().wall_ms - sim.pick(days) * DAY_MS;
         let first = days_ago(&[0, 3, 20]).max(self.oracle.last_timestamp(policy));
         let last = days_ago(&[0, 0, 2]).max(first);
-        let value = "x".repeat(bytes);
         for number in 1..=count {
             let timestamp = first + (last - first) * number / count;
-            let (key, sent_ms) = (sim.random(0..4_u8), sim.now().wall_ms);
-            let request = format!("PRODUCE {policy:?} 1 {bytes} ts={timestamp}\n{key}{value}");
-            let offset = self.client.command(&request).await.unwrap()[1];
-            self.oracle
-                .acknowledged(policy, offset, (key, bytes), timestamp, sent_ms);
+            self.produce(policy, bytes, timestamp).await;
+        }
+    }
+
+    async fn produce(&mut self, policy: Policy, bytes: usize, timestamp: i64) {
+        let value = "x".repeat(bytes);
+        let (key, sent_ms) = (self.sim.random(0..4_u8), self.sim.now().wall_ms);
+        let request = format!("PRODUCE {policy:?} 1 {bytes} ts={timestamp}\n{key}{value}");
+        let offset = self.client.command(&request).await.unwrap()[1];
+        self.oracle
+            .acknowledged(policy, offset, (key, bytes), timestamp, sent_ms);
+    }
+
+    /// Writes a small record every `step_ms`, with a clock that runs at `speed_percent`, until the
+    /// first has gone. Returns the age at which that was last seen.
+    async fn trickle(&mut self, policy: Policy, step_ms: i64, speed_percent: i64) -> i64 {
+        let start_ms = self.sim.now().wall_ms;
+        loop {
+            let age_ms = self.sim.now().wall_ms - start_ms;
+            let timestamp = start_ms + age_ms * speed_percent / 100;
+            self.produce(policy, 10, timestamp).await;
+            self.wait_and_audit(step_ms, false).await;
+            if !self.stored_offsets(policy).await.contains(&0) {
+                return age_ms;
+            }
         }
     }
 
@@ -133,12 +163,7 @@ impl Operator {
 
 async fn operate(sim: Sim) {
     let total_bytes = sim.settings.borrow().retention_total_bytes;
-    let mut operator = Operator {
-        sim: sim.clone(),
-        client: sim.connect("operator").await,
-        oracle: Oracle::new(total_bytes.try_into().unwrap()),
-    };
-    operator.create_topics().await;
+    let mut operator = Operator::start(&sim).await;
     if total_bytes > 0 {
         operator.fill_after_omitting().await;
     }
@@ -179,4 +204,25 @@ fn every_deleted_record_has_a_reason_and_every_overdue_one_goes() {
     let has_failed = |seed: &u64| std::panic::catch_unwind(|| run(*seed)).is_err();
     let failed: Vec<_> = seeds.filter(has_failed).collect();
     assert!(failed.is_empty(), "replay these with SEED=<n>: {failed:?}");
+}
+
+/// Random actions rarely keep a segment open for long enough to approach the oracle's limits.
+#[test]
+fn a_trickle_keeps_a_record_nearly_as_long_as_the_guide_allows() {
+    for (policy, step_ms, speed_percent, longer_than_ms) in [
+        (Policy::Day, DAY_MS / 8, 100, DAY_MS * 3 / 2),
+        (Policy::BrokerDefault, DAY_MS, 100, 11 * DAY_MS),
+        (Policy::BrokerDefault, DAY_MS, 75, 2 * WEEK_MS + DAY_MS / 2),
+    ] {
+        let sim = Sim::new(0);
+        sim.configure("segment.index.bytes", "2400");
+        sim.configure("retention.ms", "-1");
+        sim.spawn("operator", move |sim| async move {
+            let mut operator = Operator::start(&sim).await;
+            operator.restart(Some(WEEK_MS)).await;
+            let stay_ms = operator.trickle(policy, step_ms, speed_percent).await;
+            assert!(stay_ms > longer_than_ms, "{policy:?}: {stay_ms}");
+        });
+        Machine::new(&sim).run_clients();
+    }
 }
