@@ -251,7 +251,8 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.slots.iter()
     }
 
-    /// Applies `change` to every connection, and reschedules each. Only rare events need this scan.
+    /// Applies `change` to every connection, and reschedules each.
+    /// Only a policy change, a stop and the check for stalls, at most once a second, need this scan.
     pub(super) fn update_all(&mut self, mut change: impl FnMut(&mut Connection<F, T>, &Memory)) {
         for slot in 0..self.slots.capacity() {
             if let Some(connection) = self.slots.get_mut(slot) {

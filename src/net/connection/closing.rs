@@ -55,7 +55,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         } else {
             Stage::Lingering
         };
-        // An `ack=auto` consumer gets its full time to receive the rest.
+        // If it is an `ack=auto` consumer, the next owner of its partitions waits for these last
+        // bytes to arrive. The time limit of that wait (`delivery/auto_commit.rs`) begins anew.
         self.delivery().restart_idle_time(now);
     }
 
@@ -86,8 +87,8 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// Over TCP, a close looks like the half-close of `printf 'TAIL t\n' | nc`, whose peer still
     /// reads. Only sending tells them apart, because a closed socket responds with a reset. So
     /// after the peer's EOF, a connection that waits with nothing to send sends one *probe*, a byte
-    /// of urgent data. That is outside the stream, so the peer's program does not see it. Over TLS,
-    /// the probe is a key update.
+    /// of urgent data. That is outside the stream, so the peer's program does not see it. TLS 1.3
+    /// uses a key update instead, and TLS 1.2 has no probe.
     pub(super) fn detect_closed_peer(&mut self) {
         if self.readiness.is_hung_up {
             self.abort();

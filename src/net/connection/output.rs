@@ -22,7 +22,7 @@ const WRITE_BUDGET: usize = 256 * 1024;
 const COLD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A wait for cold output to be loaded. No event reports that, so a timer alternates between these
-/// states until a send succeeds. `since` is the time of the first attempt.
+/// states until a send meets no cold output. `since` is the time of the first attempt.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ColdWait {
     /// The last attempt found the output cold.

@@ -6,7 +6,7 @@
 //! 1. One large input makes it a bulk connection ([`Bulk::classify`]). From then on, it waits in
 //!    the table's `bulk_input` queue instead of in `input`.
 //! 2. That queue is served at the end of a turn, when the others have their responses, and only for
-//!    a short *slice* while they are active. For the broker, this begins the next turn's input.
+//!    a short *slice* while they are active. Its appends belong to the next turn's flush.
 //! 3. Under `--fsync always`, the broker *defers* these appends: it gathers them over several
 //!    turns, and then syncs them in the background (`broker/write/deferred.rs`). No bulk connection
 //!    is read during that sync.
@@ -35,9 +35,11 @@ const SLICING_TIME: Duration = Duration::from_millis(100);
 /// The smallest slice is the read budget divided by this, and at least one read.
 const SLICES_PER_BUDGET: usize = 4;
 
-/// After a long turn, the slice grows to one byte for each this many nanoseconds of the turn, so
-/// that other clients do not starve a backfill. This rate, about 62 MB/s, must be slower than a
-/// disk. Otherwise a larger slice would make the next sync longer, and so on without end.
+/// If other clients make each turn long, the smallest slice would starve a backfill. So a turn earns
+/// it one byte for each this many nanoseconds, which guarantees it about 62 MB/s.
+///
+/// That rate must be below a disk's. A turn sometimes waits for the sync of the previous slice, and
+/// so would otherwise earn an ever larger slice.
 const NANOS_PER_BYTE: u128 = 16;
 
 /// The interval at which background syncs are polled.
@@ -142,7 +144,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         &mut self,
         timeout: Option<Duration>,
     ) -> Option<Duration> {
-        // `bulk_timeout` has chosen this timeout, unless some other work is due sooner.
+        // Any work that is ready makes the timeout zero. So if it is still the `SYNC_POLL` that
+        // `bulk_timeout` has asked for, the loop has nothing else to do.
         let awaits_only_sync = self.broker.is_syncing_deferred() && timeout == Some(SYNC_POLL);
         if !awaits_only_sync || self.bulk.has_others(self.now.mono) {
             return timeout;

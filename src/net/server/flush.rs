@@ -45,8 +45,8 @@ use super::Server;
 
 // The flush itself, and rule 1.
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Runs the broker's flush, which makes the appends durable, except for bulk appends that stay
-    /// deferred.
+    /// Runs the broker's flush, which writes the appends and syncs them as `--fsync` says, except
+    /// for bulk appends that stay deferred.
     #[inline]
     pub(super) fn flush_broker(&mut self) {
         self.broker
@@ -85,18 +85,19 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let Some(connection) = self.table.get(slot) else {
             return;
         };
-        self.bulk.must_end_deferral |= !can_wait_for_deferral(connection);
+        self.bulk.must_end_deferral |= !can_respond_late(connection);
+        // A connection in the `flush` queue is asked for all its results after the very next flush,
+        // so none of its appends may stay deferred.
         if self.table.queues.flush.contains(slot) {
-            // One flush was not enough for an earlier request, such as the end of a transaction. So
-            // the very next flush polls this connection, and must decide its new appends too. It
-            // will: that request is not an append, so the line above has ended the deferral.
+            // An earlier request still waits there, such as a transaction's end that needs several
+            // flushes. That is no append, so `can_respond_late` was false.
             debug_assert!(self.bulk.must_end_deferral, "a response overtakes its sync");
         } else {
             self.table.queues.deferred_flush.push(slot);
         }
     }
 
-    /// What this flush may do with deferred appends. Only `FlushAll` is an order. With the other
+    /// What this flush may do with deferred appends. Only `FlushAll` is binding. With the other
     /// two, the broker ends the deferral by itself, usually when its background sync is over.
     fn choose_deferral(&self) -> Deferral {
         if !self.broker.has_deferred() || self.bulk.must_end_deferral || self.stop.is_some() {
@@ -126,7 +127,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
 /// - It is still a bulk connection. Any other is due a prompt response.
 /// - It awaits only appends, whose results the broker keeps for it. Other results, such as that of
 ///   an offset commit, can be read only in the turn of their flush.
-fn can_wait_for_deferral(connection: &Connection<impl Fs, impl Transport>) -> bool {
+fn can_respond_late(connection: &Connection<impl Fs, impl Transport>) -> bool {
     connection.load.is_bulk() && connection.session.awaits_only_appends()
 }
 

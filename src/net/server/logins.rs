@@ -9,7 +9,7 @@
 //!   users, their time, their number and their memory are limited.
 //!
 //! A peer that must log in gets an entry in `login_deadlines`. Neither its login nor its close
-//! removes that entry. It is dropped when it reaches the front of the queue.
+//! removes that entry. It is dropped at the front of the queue, or when the queue is too long.
 
 use std::collections::BinaryHeap;
 use std::path::Path;

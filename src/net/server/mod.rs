@@ -97,7 +97,7 @@ pub(crate) struct Server<F: Fs, T> {
     broker_deadline: Option<Duration>,
 
     // The state of the steps of a turn, by phase. Each type is described in its own file.
-    // Input:
+    // Input, and work ahead:
     /// The certificate, and the TLS handshakes in progress.
     pub(crate) tls: Acceptor,
     /// The connections above the limits, until they have been sent their error.

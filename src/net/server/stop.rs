@@ -20,7 +20,7 @@ const TOTAL_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Stop {
     began_at: Duration,
-    /// When a peer last accepted output.
+    /// When a peer last accepted output. A send that stops at cold output does not count.
     progressed_at: Duration,
 }
 

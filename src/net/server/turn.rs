@@ -1,7 +1,8 @@
 //! One turn of the loop: every step, in its order.
 //!
 //! One thread serves all clients, and a sync takes far longer than a request. So the loop works in
-//! *turns*: it executes the requests of all ready connections, syncs once, and only then responds.
+//! *turns*: it executes the requests of all ready connections, syncs for all, and only then
+//! responds.
 //!
 //! 1. **Poll** until the next deadline (`timers.rs`), or not at all if work is left.
 //! 2. **Now:** read both clocks, once.
@@ -87,7 +88,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.serve_input_queue();
     }
 
-    /// Makes the appends durable, and encodes their responses (`flush.rs`).
+    /// Writes and syncs the appends, and encodes their responses (`flush.rs`).
     fn flush(&mut self) {
         // A session cannot see the others. So a request for the list of clients waits for the
         // flush, and finds the list here.
