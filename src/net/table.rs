@@ -252,7 +252,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
     }
 
     /// Applies `change` to every connection, and reschedules each.
-    /// Only a policy change, a stop and the check for stalls, at most once a second, need this scan.
+    /// Only a policy change, a stop and the periodic checks for stalls and deleted files scan so.
     pub(super) fn update_all(&mut self, mut change: impl FnMut(&mut Connection<F, T>, &Memory)) {
         for slot in 0..self.slots.capacity() {
             if let Some(connection) = self.slots.get_mut(slot) {
