@@ -18,9 +18,10 @@
 //! | File | Job |
 //! |---|---|
 //! | `checkpoints.rs` | checks the recovery point and the log start offset against the log |
-//! | `segments.rs` | chooses the segments to scan, and acts on the results |
+//! | `segments/` | chooses the segments to scan, and acts on the results |
 //! | `scan.rs` | scans one segment, and tells a torn write from other damage |
 //! | `indexes.rs` | finds where a scan starts, and rebuilds the indexes from there |
+//! | `append_times.rs` | finds the time of the last append to each segment |
 //! | `gaps.rs` | records missing offsets, and truncates sealed segments |
 //! | `producers.rs`, `replay.rs` | restore the state of producers and transactions |
 //! | `txn_audit.rs` | finds the outcomes of transactions that damage has hit, also for `repair` |
@@ -37,6 +38,7 @@
 //! | `repair/` | removes damage from a partition that no broker has open |
 //! | `copy.rs`, `prefix.rs` | check and index the copies of backups and standbys |
 
+mod append_times;
 mod checkpoints;
 #[cfg(feature = "cli")]
 pub(crate) mod copy;

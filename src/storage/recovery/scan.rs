@@ -26,7 +26,7 @@
 //! durable records, or follows corruption in the tail, it searches harder for intact batches and
 //! runs a second time ([`Scan::run`]).
 //!
-//! The scan changes no file. `segments.rs` acts on its result, and may decline the truncation after
+//! The scan changes no file. `segments/` acts on its result, and may decline the truncation after
 //! corruption in the tail. The scan checks headers, offsets and checksums, and `storage/verify.rs`
 //! says why it checks no more. On its way it collects the entries for the segment's indexes.
 
