@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | [`sync_indexes`] | on the event loop | those that wrote the indexes |
 //! | [`IndexSyncs`] | on other threads, while a roll creates the next segment | the same |
-//! | [`sync_index_files`] | on another thread, after a roll (`unsynced.rs`) | newly opened |
+//! | [`sync_index_files`] | on another thread, after a roll (`unsynced/`) | newly opened |
 
 use std::io;
 use std::path::Path;

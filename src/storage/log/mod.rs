@@ -16,7 +16,7 @@
 //!
 //! | Subject | Files |
 //! |---|---|
-//! | starting a new segment | `roll.rs`, `sizing.rs`, `unsynced.rs`, `index_syncs.rs`, `undo.rs` |
+//! | starting a new segment | `roll.rs`, `sizing.rs`, `unsynced/`, `index_syncs.rs`, `undo.rs` |
 //! | idempotence and transactions | `producer_state.rs`, `producers.rs`, `snapshots.rs`, `transactions.rs`, `aborts.rs` |
 //! | failures | `health.rs`, `indexes.rs`, `torn_end.rs` |
 //! | state for `read` | `trust.rs`, `residency.rs`, `in_use.rs` |

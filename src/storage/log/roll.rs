@@ -10,7 +10,7 @@
 //!
 //! The fsync policy decides when the files are synced:
 //!
-//! | What is synced | Under `--fsync always` | Under the other policies (`unsynced.rs`) |
+//! | What is synced | Under `--fsync always` | Under the other policies (`unsynced/`) |
 //! |---|---|---|
 //! | the sealed `.log` file | before the roll | later, in the background |
 //! | the directory | when the new segment is created | later, before that segment is synced |

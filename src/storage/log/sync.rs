@@ -34,7 +34,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Syncs the written records, oldest first. Earlier rolls may have left the directory and some
-    /// sealed segments unsynced (`unsynced.rs`), so those come before the active segment. Returns
+    /// sealed segments unsynced (`unsynced/`), so those come before the active segment. Returns
     /// whether the active segment needed a sync.
     pub(super) fn sync_segments(&mut self) -> Result<bool, Error> {
         if !self.health.takes_appends() {
