@@ -23,7 +23,7 @@
 //! | `indexes/` | finds where a scan starts, and rebuilds the indexes from there |
 //! | `append_times.rs` | finds the time of the last append to each segment |
 //! | `gaps.rs` | records missing offsets, and truncates sealed segments |
-//! | `producers.rs`, `replay.rs` | restore the state of producers and transactions |
+//! | `producers/`, `replay.rs` | restore the state of producers and transactions |
 //! | `txn_audit.rs` | finds the outcomes of transactions that damage has hit, also for `repair` |
 //! | `../log/torn_end.rs` | truncates the active segment |
 //!

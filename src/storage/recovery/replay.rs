@@ -1,7 +1,7 @@
 //! Reads stored batches again, to rebuild the state of a partition's transactions.
 //!
 //! Which transactions are open or aborted follows from their batches, and from the commit and abort
-//! *markers* that end them. Startup (`producers.rs`) and the rebuild of a damaged transaction index
+//! *markers* that end them. Startup (`producers/`) and the rebuild of a damaged transaction index
 //! (`txn_rebuild.rs`) both get a segment's batches from [`replay_segment`], and apply them with
 //! `Transactions::replay`.
 //!
