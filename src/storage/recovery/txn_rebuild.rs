@@ -40,61 +40,18 @@ impl<F: Fs> Log<F> {
     /// Does one slice of the rebuild that a read has requested, if there is one. `budget` limits
     /// the work of the slice.
     pub(crate) fn rebuild_txn_index(&mut self, budget: Budget) {
-        let transactions = &mut self.producers.transactions;
-        // Take the request and its progress. They are put back below if work remains.
-        let progress = transactions.rebuild.take();
-        let Some(base) = transactions.damaged_index.take() else {
+        let Some(mut rebuild) = Rebuild::take_requested(&mut self.producers.transactions) else {
             return;
         };
-        // Retention or compaction may have made the index obsolete.
-        let Some(index) = transactions.indexes.get(&base) else {
-            return;
-        };
-        // The end is computed for each slice, because appends extend the active segment's index.
-        let end = index.pages.last().map_or(base, |page| page.offsets.end);
-        let (next, replayed) = progress.unwrap_or((index.replay_from, Box::default()));
-        let mut rebuild = Rebuild {
-            base,
-            next,
-            end,
-            replayed,
-        };
-        // The index also lists abort markers above the high watermark, where reads stop. So raise
-        // the high watermark for this slice, and restore it afterward.
-        let published = self.marks.published();
-        self.marks.publish_written();
-        let mut result = rebuild.advance(self, budget);
-        if result.is_ok() && rebuild.next >= end {
-            result = rebuild.check_complete(self);
-        }
-        self.marks.set_published(published);
-
-        let path = segment_file(&self.dir, base, TXN_INDEX);
+        let result = rebuild.run_slice(self, budget);
+        let base = rebuild.base;
         let transactions = &mut self.producers.transactions;
         let Some(index) = transactions.indexes.get_mut(&base) else {
             return;
         };
         match result {
-            // Work remains for the next slice.
-            Ok(()) if rebuild.next < end => {
-                transactions.damaged_index.set(Some(base));
-                transactions.rebuild = Some((rebuild.next, rebuild.replayed));
-            }
-            // The rebuild is complete: switch to the new pages, and keep the old buffer.
-            Ok(()) => {
-                let mut replayed = rebuild.replayed;
-                index.replace_pages(replayed.indexes.remove(&base).unwrap_or_default());
-                // Keep the note of skipped damage, and queue this index for `write_indexes`.
-                transactions.skipped = transactions.skipped.or(replayed.skipped);
-                transactions.due.push(base);
-                if self.health.may_change_files() {
-                    transactions.write_indexes(&self.context, &self.dir);
-                    // The next producer snapshot syncs the rewritten file.
-                    self.snapshots.note_rebuilt(base);
-                    self.producer_state().store_if_due();
-                }
-                log::warn!("{} was rebuilt from the log", path.display());
-            }
+            Ok(()) if rebuild.next < rebuild.end => rebuild.put_back(transactions),
+            Ok(()) => rebuild.install(self),
             // The error is temporary, and the next read of the index requests a new rebuild.
             Err(error) if error.is_out_of_descriptors() => {}
             Err(error) => {
@@ -102,7 +59,7 @@ impl<F: Fs> Log<F> {
                 self.health.is_damaged = true;
                 log::error!(
                     "{} cannot be rebuilt: {error}; stop the broker and run `mini-broker repair`",
-                    path.display()
+                    segment_file(&self.dir, base, TXN_INDEX).display()
                 );
             }
         }
@@ -110,6 +67,43 @@ impl<F: Fs> Log<F> {
 }
 
 impl Rebuild {
+    /// Takes the request and its progress out of `transactions`, if there is one.
+    fn take_requested(transactions: &mut Transactions) -> Option<Self> {
+        let progress = transactions.rebuild.take();
+        let base = transactions.damaged_index.take()?;
+        // Retention or compaction may have made the index obsolete.
+        let index = transactions.indexes.get(&base)?;
+        // The end is computed for each slice, because appends extend the active segment's index.
+        let end = index.pages.last().map_or(base, |page| page.offsets.end);
+        let (next, replayed) = progress.unwrap_or((index.replay_from, Box::default()));
+        Some(Self {
+            base,
+            next,
+            end,
+            replayed,
+        })
+    }
+
+    /// Puts the request and its progress back, for the next slice.
+    fn put_back(self, transactions: &mut Transactions) {
+        transactions.damaged_index.set(Some(self.base));
+        transactions.rebuild = Some((self.next, self.replayed));
+    }
+
+    /// Replays one slice, and checks the result if it was the last.
+    fn run_slice<F: Fs>(&mut self, log: &mut Log<F>, budget: Budget) -> Result<(), Error> {
+        // The index also lists abort markers above the high watermark, where reads stop. So raise
+        // the high watermark for this slice, and restore it afterward.
+        let published = log.marks.published();
+        log.marks.publish_written();
+        let mut result = self.advance(log, budget);
+        if result.is_ok() && self.next >= self.end {
+            result = self.check_complete(log);
+        }
+        log.marks.set_published(published);
+        result
+    }
+
     /// Replays batches from `next` on, until the budget is spent, a segment ends, or `end` is
     /// reached.
     fn advance<F: Fs>(&mut self, log: &Log<F>, budget: Budget) -> Result<(), Error> {
@@ -176,5 +170,25 @@ impl Rebuild {
                 .error(io::Error::other("an aborted transaction is missing")));
         }
         Ok(())
+    }
+
+    /// Switches the log's index to the rebuilt pages, and keeps its buffer.
+    fn install<F: Fs>(self, log: &mut Log<F>) {
+        let (base, mut replayed) = (self.base, self.replayed);
+        let transactions = &mut log.producers.transactions;
+        if let Some(index) = transactions.indexes.get_mut(&base) {
+            index.replace_pages(replayed.indexes.remove(&base).unwrap_or_default());
+        }
+        // Keep the note of skipped damage, and queue this index for `write_indexes`.
+        transactions.skipped = transactions.skipped.or(replayed.skipped);
+        transactions.due.push(base);
+        if log.health.may_change_files() {
+            transactions.write_indexes(&log.context, &log.dir);
+            // The next producer snapshot syncs the rewritten file.
+            log.snapshots.note_rebuilt(base);
+            log.producer_state().store_if_due();
+        }
+        let path = segment_file(&log.dir, base, TXN_INDEX);
+        log::warn!("{} was rebuilt from the log", path.display());
     }
 }
