@@ -4,7 +4,7 @@
 //! of these steps for all of them before the next (`close_logs` in `broker/start.rs`):
 //!
 //! 1. [`Log::begin_close`] writes what is buffered.
-//! 2. The producer snapshot is written to a temporary file (`stage` in `producer_state.rs`).
+//! 2. The producer snapshot is written to a temporary file (`producer_state/shutdown.rs`).
 //! 3. One sync of the whole file system makes all that durable.
 //! 4. [`Log::end_close`] gives the snapshot its final name, and sets the recovery point.
 //! 5. A second sync of the file system makes the new names durable, if there are any.

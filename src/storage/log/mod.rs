@@ -17,7 +17,7 @@
 //! | Subject | Files |
 //! |---|---|
 //! | starting a new segment | `roll.rs`, `sizing.rs`, `unsynced/`, `index_syncs.rs`, `undo.rs` |
-//! | idempotence and transactions | `producer_state.rs`, `producers.rs`, `snapshots.rs`, `transactions.rs`, `aborts.rs` |
+//! | idempotence and transactions | `producer_state/`, `producers.rs`, `snapshots.rs`, `transactions.rs`, `aborts.rs` |
 //! | failures | `health.rs`, `indexes.rs`, `torn_end.rs` |
 //! | state for `read` | `trust.rs`, `residency.rs`, `in_use.rs` |
 //! | state for `cleanup` | `renames.rs`, `late.rs` |

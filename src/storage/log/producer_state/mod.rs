@@ -1,0 +1,149 @@
+//! Keeps track of a log's idempotent producers across restarts: Kafka's `ProducerStateManager`.
+//!
+//! To recognize a retried batch, a log remembers each producer's last sequence numbers
+//! (`../producers.rs`). Startup could recover them by replaying the whole log. To shorten that, the
+//! log stores a *snapshot* of its producers and transactions as of some offset, and startup replays
+//! only the batches after it.
+//!
+//! This file expires producers, and counts them toward the broker's limit. `schedule.rs` decides
+//! when a running log makes a snapshot, and `shutdown.rs` makes the last one. `../snapshots.rs`
+//! does the I/O.
+
+mod schedule;
+mod shutdown;
+
+use std::path::Path;
+
+use super::Log;
+use super::health::Health;
+use super::marks::Marks;
+use super::producers::{IDLE_MS, Producers};
+use super::snapshots::{PRODUCER_BYTES, Snapshots};
+use crate::format::Layout;
+use crate::fs::Fs;
+use crate::storage::LogContext;
+use crate::storage::segment::active::Active;
+
+/// At startup a log may keep this many producers, even if the other logs have used up the limit.
+const RECOVERED_MIN: usize = 64;
+
+/// A view of a [`Log`] that can change its producers and their snapshots, and only reads the rest.
+pub(crate) struct ProducerState<'a, F: Fs> {
+    producers: &'a mut Producers,
+    /// The queue of snapshots, and the fields that lead to the next one (`schedule.rs`).
+    snapshots: &'a mut Snapshots,
+    context: &'a LogContext<F>,
+    dir: &'a Path,
+    active: &'a Active<F>,
+    /// The log end offset (`marks.next()`), and how far the log is durable.
+    marks: &'a Marks,
+    health: &'a Health,
+    log_start: i64,
+}
+
+impl<F: Fs> Log<F> {
+    #[inline]
+    pub(crate) fn producer_state(&mut self) -> ProducerState<'_, F> {
+        ProducerState {
+            producers: &mut self.producers,
+            snapshots: &mut self.snapshots,
+            context: &self.context,
+            dir: &self.dir,
+            active: &self.segments.active,
+            marks: &self.marks,
+            health: &self.health,
+            log_start: self.earliest,
+        }
+    }
+
+    pub(crate) fn producer_count(&self) -> usize {
+        self.producers.len()
+    }
+}
+
+impl<F: Fs> ProducerState<'_, F> {
+    /// Call this after the write buffer, of `bytes` bytes, was written to the segment. Until then,
+    /// the changes that its batches made to producers and transactions could be reverted.
+    #[inline]
+    pub(super) fn confirm_write(&mut self, bytes: u64) {
+        self.producers.confirm();
+        self.producers
+            .transactions
+            .write_indexes(self.context, self.dir);
+        if self.active.layout == Layout::V3 {
+            // Only Kafka's record batches (format 3) have producers, so only they are replayed.
+            self.snapshots.bytes += bytes;
+        }
+    }
+
+    /// Shifts the time at which each producer was last seen, after the wall clock has jumped by
+    /// `by_ms`. Otherwise an active producer could expire, and its retries would be stored twice.
+    pub(crate) fn follow_clock(&mut self, by_ms: i64) {
+        self.producers.follow_clock(by_ms);
+    }
+
+    /// Expires idle producers. Taking a snapshot does that too, but a quiet partition rarely takes
+    /// one.
+    pub(in crate::storage) fn expire(&mut self) {
+        let count = self.producers.len();
+        // With batches in the write buffer, the `confirm` below would be premature, so a later call
+        // does the work.
+        if count == 0 || !self.active.buffer.is_empty() {
+            return;
+        }
+        self.forget_idle();
+        if self.producers.len() < count {
+            // Make the removal final, or the next failed write would revert it.
+            self.producers.confirm();
+            // The file still lists the expired producers, so ask for a snapshot. Set the dirty flag
+            // too, or `take_snapshot` would skip a log that has no producer left.
+            self.snapshots.is_stale = true;
+            self.snapshots.mark_outdated();
+        }
+    }
+
+    /// Removes the producers that have been idle for [`IDLE_MS`] of the broker's uptime.
+    fn forget_idle(&mut self) {
+        if let Some(cutoff_ms) = self.context.producer_cutoff_ms(IDLE_MS) {
+            self.producers.forget_idle(cutoff_ms);
+        }
+    }
+
+    /// Evicts all but the `count` most recently active producers.
+    pub(crate) fn keep_newest(&mut self, count: usize) {
+        self.producers.keep_newest(count);
+    }
+
+    /// Applies `change` to the producers, and counts any new ones toward the broker's limit on the
+    /// producers of all logs together.
+    #[inline]
+    pub(super) fn counting_new(&mut self, change: impl FnOnce(&mut Producers)) {
+        let before = self.producers.len();
+        change(self.producers);
+        if self.producers.len() > before {
+            self.add_to_total(self.producers.len() - before);
+        }
+    }
+
+    /// Counts the producers that startup has recovered toward the broker's limit.
+    ///
+    /// Replaying the log also brings back producers that had been evicted, so there may be too
+    /// many. All logs together keep up to twice the limit here, so that the broker can choose which
+    /// to evict once every log is open.
+    pub(in crate::storage) fn count_recovered(&mut self) {
+        let total = self.context.producers.get();
+        let room = (2 * self.context.producers_max.get()).saturating_sub(total);
+        self.producers.keep_newest(room.max(RECOVERED_MIN));
+        self.add_to_total(self.producers.len());
+    }
+
+    /// Adds to the broker's count of producers, and reserves disk space for this log's snapshot.
+    ///
+    /// Retention deletes a segment only after a snapshot covers it. So that it can do so on a full
+    /// disk, the data directory has a placeholder file, `spare`, which is deleted to make room.
+    fn add_to_total(&self, added: usize) {
+        self.context.producers.update(|total| total + added);
+        let snapshot_bytes = PRODUCER_BYTES * self.producers.len() as u64;
+        self.context.checkpoints.grow_spare(snapshot_bytes);
+    }
+}
