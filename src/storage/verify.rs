@@ -7,7 +7,7 @@
 //!
 //! | Scan | Depth | On damage |
 //! |---|---|---|
-//! | startup, `recovery/scan.rs` | the walk alone | truncates it if it may be a torn write |
+//! | startup, `recovery/scan/` | the walk alone | truncates it if it may be a torn write |
 //! | backup, `check_records` in `recovery/copy.rs` | the walk alone | reports it |
 //! | scrubber, `read/scrub.rs` | `Epochs` | reports it |
 //! | backup, `is_provably_intact` in `recovery/copy.rs` | `ExactEpochs` | answers false |

@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `checkpoints.rs` | checks the recovery point and the log start offset against the log |
 //! | `segments/` | chooses the segments to scan, and acts on the results |
-//! | `scan.rs` | scans one segment, and tells a torn write from other damage |
+//! | `scan/` | scans one segment, and tells a torn write from other damage |
 //! | `indexes/` | finds where a scan starts, and rebuilds the indexes from there |
 //! | `append_times.rs` | finds the time of the last append to each segment |
 //! | `gaps.rs` | records missing offsets, and truncates sealed segments |
