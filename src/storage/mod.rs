@@ -37,7 +37,8 @@
 //! 5. A read at any offset from the log start to the high watermark returns the first existing
 //!    record at or above that offset, unless damage lies before that record.
 //! 6. The timestamps in a time index never fall.
-//! 7. The active segment is never deleted. The log start and log end offsets never decrease.
+//! 7. The active segment is never deleted. The log start offset never decreases, and the log end
+//!    offset only when an append fails (see 9).
 //! 8. A crash at any moment loses no record that was acknowledged as durable.
 //! 9. An append is all or nothing: after an error, the log is truncated to its previous end. If
 //!    that truncation fails too, or an fsync fails, the partition becomes read-only.

@@ -515,7 +515,7 @@ impl<F: Fs> Merge<F> {
         let name = SegmentSpec {
             size: bytes,
             upper: log.segments.sealed_end(self.last()),
-            ..log.sealed_name(base)
+            ..log.segment_spec(base)
         };
         let context = Rc::clone(&log.context);
         let fs = &context.fs;

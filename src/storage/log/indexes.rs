@@ -53,10 +53,9 @@ impl<F: Fs> Log<F> {
             self.context.handles.forget(self.id, base);
         }
 
-        // Rebuild the files. Despite their names, `sealed_name` (where the segment is, and its
-        // bounds) and `SealedFiles::rebuild` work for the active segment too. `with_descriptors`
-        // closes idle files and retries if no descriptor is free.
-        let spec = self.sealed_name(base);
+        // Rebuild the files. Despite its name, `SealedFiles::rebuild` works for the active segment
+        // too. `with_descriptors` closes idle files and retries if no descriptor is free.
+        let spec = self.segment_spec(base);
         let attempt = || SealedFiles::rebuild(&self.context.fs, &spec);
         let rebuilt = self.context.files.with_descriptors(attempt);
 
@@ -97,7 +96,7 @@ impl<F: Fs> Log<F> {
                 // Allow another attempt, even if the segment has had one.
                 self.segments.rebuilt.remove(&base);
                 // A read may have rebuilt the indexes since the segment was listed.
-                let opened = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
+                let opened = SealedFiles::open_checked(&self.context.fs, &self.segment_spec(base));
                 let has_valid_indexes = matches!(opened, Ok(Some(_)));
                 if !has_valid_indexes {
                     let is_rebuilt = self.rebuild_indexes(base);

@@ -1,8 +1,9 @@
 //! Gives readers one view, [`Segment`], of any segment of a log, whether active or sealed.
 //!
 //! The log holds the active segment's files itself. A sealed segment's files are opened on demand,
-//! and kept in a cache that all logs share. [`Log::with_segment`] hides that difference, and ends
-//! the view at the high watermark, so that no reader sees unpublished records.
+//! and kept in a cache that all logs share. [`Log::with_segment`] hides that difference. Its
+//! view of the segment that has the high watermark ends there, to hide unpublished records. Callers
+//! must keep readers out of any later segment.
 
 #![forbid(unsafe_code)]
 
@@ -105,7 +106,7 @@ impl<F: Fs> Log<F> {
             // The log remembers a checksum of each time index. `open` rebuilds an index that does
             // not match it, and `trust_time_index` remembers the checksum of the result.
             let checksum = self.segments.append_times().index_checksum(base);
-            let files = SealedFiles::open(&self.context.fs, &self.sealed_name(base), checksum)?;
+            let files = SealedFiles::open(&self.context.fs, &self.segment_spec(base), checksum)?;
             self.segments.trust_time_index(base, &files);
             Ok(files)
         };
@@ -115,7 +116,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// What is needed to open a segment's files by name, and to check or rebuild its indexes.
-    pub(in crate::storage) fn sealed_name(&self, base: i64) -> SegmentSpec<'_> {
+    pub(in crate::storage) fn segment_spec(&self, base: i64) -> SegmentSpec<'_> {
         SegmentSpec {
             dir: &self.dir,
             base,

@@ -105,7 +105,7 @@ impl<F: Fs> Log<F> {
         if base != self.segments.active.base
             && !context
                 .handles
-                .prefetch(&context.fs, self.id, &self.sealed_name(base))
+                .prefetch(&context.fs, self.id, &self.segment_spec(base))
         {
             return None;
         }

@@ -4,13 +4,15 @@
 //! point* is the offset below which the log is known to be synced. A *torn write* is one that a
 //! crash interrupted. The rules are (docs/internals/format.md, "Startup and recovery"):
 //!
-//! - After a clean shutdown, only the end of the active segment is read.
+//! - After a clean shutdown, only the active segment's first header and last batches are read.
 //! - After a crash, every batch from the recovery point on is checked.
 //! - Bytes that may be a torn write are copied to a `.torn` file and truncated. Those are invalid
 //!   bytes that no intact batch follows or, if a power cut left a sector unwritten, everything from
 //!   that sector on. If they were below the recovery point, as when the disk damages the last
 //!   batch, their offsets are also reported as lost.
-//! - Other damage stays in place and is reported. Only `mini-broker repair` removes it.
+//! - Other damage stays in place and is reported. Only `mini-broker repair` removes it. If the last
+//!   segment has such damage above the recovery point, what looks torn after it stays too, unless
+//!   the log has lost assigned offsets.
 //! - The offset of a durable record is never assigned again.
 //!
 //! Start reading at `Opening::run` in this file. Its steps are in these files:
@@ -185,8 +187,8 @@ impl<'o, F: Fs> Opening<'o, F> {
         self.min_end_offset = self.min_end_offset.max(old_high_watermark.unwrap_or(0));
         let last = self.recover_segments(&listing, is_clean)?;
         if let Some(error) = self.failed_sync.take() {
-            // After a failed sync, the log opens read-only, and only if all its records were
-            // durable before. A power cut could otherwise take records that readers have seen. A
+            // After a failed sync, the log takes no appends. It opens only if all its records were
+            // durable before: a power cut could otherwise take records that readers have seen. A
             // reopening always fails, because its purpose is to take appends again.
             let has_unsynced_records = self.log_end_offset(&last) > self.recovery_point;
             if old_high_watermark.is_some() || has_unsynced_records {

@@ -6,7 +6,7 @@
 //!
 //! | In comments | In names | Meaning |
 //! |---|---|---|
-//! | batch | `Entry` | the stored unit: a Kafka batch, or one record in formats 1 and 2 |
+//! | batch | `Entry`, but not `EntryCounts` | the stored unit: a Kafka batch, or one record in formats 1 and 2 |
 //! | header | `Head` | the length, offsets and largest timestamp of a batch |
 //! | record format | `Layout` | 1, 2 or 3, as the setting `record.version` chooses |
 //! | index entry | `Row` | an entry of the offset index or of the time index |
@@ -56,7 +56,8 @@ pub(in crate::storage) struct SegmentSpec<'a> {
     pub(in crate::storage) dir: &'a Path,
     /// The segment's base offset, which names its files.
     pub(in crate::storage) base: i64,
-    /// The next segment's base offset, or `i64::MAX` if no segment follows.
+    /// The next segment's base offset. If no segment follows, it is the log end offset, or
+    /// `i64::MAX` while that is unknown, as in recovery.
     pub(in crate::storage) upper: i64,
     /// The size of the `.log` file in bytes.
     pub(in crate::storage) size: u64,
