@@ -4,7 +4,6 @@
 use super::configs::{Difference, Startup, omitted_flag};
 use super::logs::Logs;
 use super::store::Store;
-use super::upkeep::retention::CarriedLimits;
 use crate::api::Now;
 use crate::fs::Fs;
 use crate::storage::data_dir::restore::RETENTION_HOLD_MS;
@@ -78,13 +77,10 @@ impl<F: Fs> Store<F> {
         if let Some(stored) = &self.stored_settings.on_disk
             && self.stored_settings.purpose != Purpose::Import
         {
-            let carried = CarriedLimits::read(stored, now);
-            let mut lowered = self.startup_in_force().lowered(stored, &carried.earlier);
-            lowered.retain(|it| !self.defaults_by_source.is_set_at_runtime(it.name));
-            self.stored_settings.omitted = self.startup_in_force().omitted(stored, now.wall_ms);
-            self.upkeep
-                .retention
-                .set_lowered_limits(lowered, &carried, now);
+            let startup = self.startup_in_force();
+            self.stored_settings.omitted = startup.omitted(stored, now.wall_ms);
+            let retention = &mut self.upkeep.retention;
+            retention.find_lowered_limits(&startup, &self.defaults_by_source, stored, now);
             self.stored_settings
                 .update_deletion_defaults(&mut self.logs);
             if let Some(warning) = self.omitted_settings_warning(now) {

@@ -16,11 +16,12 @@ pub(super) type Warning = (&'static str, Option<String>);
 impl<F: Fs> Broker<F> {
     /// Evaluates every kind of warning. The page asks every two seconds, so each must be cheap.
     pub(super) fn warnings(&self, now: Now) -> Vec<Warning> {
+        let (logs, retention) = (&self.store.logs, &self.store.upkeep.retention);
         vec![
             ("directory_mode", self.directory_mode_warning()),
             (
                 "disk_space",
-                self.store.logs.disk_space_warning(|| self.read_offsets()),
+                logs.disk_space_warning(|| self.read_offsets()),
             ),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("faults", self.faults.warning(now.mono)),
@@ -28,8 +29,8 @@ impl<F: Fs> Broker<F> {
             ("listener_stricter", self.security.listener_warning.clone()),
             ("offsets_damaged", self.store.damaged_offsets_warning()),
             ("omitted_settings", self.store.omitted_settings_warning(now)),
-            ("records_cut", self.store.logs.context.cut_records_warning()),
-            ("backup", self.store.logs.backup_warning(now)),
+            ("records_cut", logs.context.cut_records_warning()),
+            ("backup", logs.backup_warning(now)),
             (
                 "restored_settings",
                 self.store.restored_settings_warning(now),
@@ -37,44 +38,21 @@ impl<F: Fs> Broker<F> {
             ("restored", self.store.restored_warning(now)),
             (
                 RESTORED_CLIENTS,
-                self.store
-                    .rollback
-                    .restored_clients_warning(&self.store.logs, now),
+                self.store.rollback.restored_clients_warning(logs, now),
             ),
             (
                 "retention_lowered",
-                self.store
-                    .upkeep
-                    .retention
-                    .lowered_limits_warning(&self.store.logs, now),
+                retention.lowered_limits_warning(logs, now),
             ),
-            (
-                "retention_total",
-                self.store
-                    .upkeep
-                    .retention
-                    .total_limit_warning(&self.store.logs),
-            ),
-            (
-                "retention_total_room",
-                self.store.logs.oversized_total_warning(),
-            ),
-            (
-                "retention_permanent",
-                self.store.logs.permanent_topics_warning(now),
-            ),
+            ("retention_total", retention.total_limit_warning(logs)),
+            ("retention_total_room", logs.oversized_total_warning()),
+            ("retention_permanent", logs.permanent_topics_warning(now)),
             ("retention_hold", self.store.retention_hold_warning(now)),
-            (
-                "retention_old_timestamps",
-                self.store.logs.old_timestamps_warning(now),
-            ),
-            (
-                "retention_active_segment",
-                self.store.logs.active_segment_warning(now),
-            ),
+            ("retention_old_timestamps", logs.old_timestamps_warning(now)),
+            ("retention_active_segment", logs.active_segment_warning(now)),
             ("retention_queue", self.queue_retention_warning(now)),
             ("retention_group", self.group_retention_warning()),
-            ("schema_topic", self.store.logs.schemas_topic_warning()),
+            ("schema_topic", logs.schemas_topic_warning()),
             ("schema_encoding", self.store.stats.schema_warning.clone()),
             (
                 "schema_message_indexes",
@@ -84,7 +62,7 @@ impl<F: Fs> Broker<F> {
                 "schema_global_context",
                 self.store.stats.schema_global_warning.clone(),
             ),
-            ("started_empty", self.store.logs.empty_start_warning(now)),
+            ("started_empty", logs.empty_start_warning(now)),
             ("volume_unused", self.store.stats.volume_warning.clone()),
         ]
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::Retention;
 use crate::api::units::span;
 use crate::api::{Now, PartitionKey, counted};
-use crate::broker::configs::{InForce, Lowered, keys};
+use crate::broker::configs::{Defaults, InForce, Lowered, Startup, keys};
 use crate::broker::logs::Logs;
 use crate::broker::logs::registry::is_internal;
 use crate::broker::warnings::{format_bytes, value_in_words};
@@ -46,7 +46,7 @@ pub(super) struct LoweredLimits {
 }
 
 impl LoweredLimits {
-    pub(super) fn new(limits: Vec<Lowered>, carried: &CarriedLimits, now: Now) -> Self {
+    fn new(limits: Vec<Lowered>, carried: &CarriedLimits, now: Now) -> Self {
         // Other values need a new forecast.
         let is_repeated = limits.iter().all(|it| it.is_repeated);
         Self {
@@ -61,14 +61,14 @@ impl LoweredLimits {
 
 /// The warning that the previous run has left.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct CarriedLimits {
+struct CarriedLimits {
     /// The names of the lowered limits, and their earlier values.
-    pub(in crate::broker) earlier: Vec<(String, i64)>,
+    earlier: Vec<(String, i64)>,
     first_deletion_ms: Option<i64>,
 }
 
 impl CarriedLimits {
-    pub(in crate::broker) fn read(stored: &StoredSettings, now: Now) -> Self {
+    fn read(stored: &StoredSettings, now: Now) -> Self {
         let mut carried = Self::default();
         for (name, number) in &stored.inherited {
             let number = *number;
@@ -153,6 +153,20 @@ impl TopicBytes {
 }
 
 impl Retention {
+    /// Compares the settings of this start with those that the previous run has stored.
+    pub(in crate::broker) fn find_lowered_limits(
+        &mut self,
+        startup: &Startup,
+        defaults: &Defaults,
+        stored: &StoredSettings,
+        now: Now,
+    ) {
+        let carried = CarriedLimits::read(stored, now);
+        let mut limits = startup.lowered(stored, &carried.earlier);
+        limits.retain(|it| !defaults.is_set_at_runtime(it.name));
+        self.lowered = LoweredLimits::new(limits, &carried, now);
+    }
+
     /// Call it at startup, once the logs are open.
     pub(in crate::broker) fn announce_lowered_limits<F: Fs>(
         &mut self,

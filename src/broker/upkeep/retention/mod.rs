@@ -24,15 +24,13 @@ mod total;
 mod total_room;
 mod warnings;
 
-pub(in crate::broker) use lowered_limits::CarriedLimits;
-
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use super::compaction::Cleaner;
 use super::producers::SnapshotQueue;
 use crate::api::{Now, PartitionKey};
-use crate::broker::configs::{Config, Lowered};
+use crate::broker::configs::Config;
 use crate::broker::logs::{DISK_POLL, Logs};
 use crate::broker::read::waiters::Waiters;
 use crate::fs::Fs;
@@ -122,16 +120,6 @@ impl Retention {
             due,
             ..Self::default()
         }
-    }
-
-    /// Records the limits that this start has lowered, for their warning.
-    pub(in crate::broker) fn set_lowered_limits(
-        &mut self,
-        limits: Vec<Lowered>,
-        carried: &CarriedLimits,
-        now: Now,
-    ) {
-        self.lowered = LoweredLimits::new(limits, carried, now);
     }
 
     /// Advances the next pass by time that the monotonic clock left out: records have aged in it.
