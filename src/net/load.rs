@@ -1,6 +1,6 @@
 //! How demanding a connection's recent input was, which decides when its next input is read.
 //!
-//! An *input* is what one connection reads and executes when the loop serves it once. Each input
+//! An *input* is what one connection has buffered or reads when the loop serves it once. Each input
 //! is measured in two independent ways:
 //!
 //! - Its **size** in bytes decides whether the connection is a *bulk* connection, such as a

@@ -21,7 +21,7 @@
 //! 3. When memory is free, `Server::grant_memory` gives the first connections a *grant*: the right
 //!    to queue a response of any size, although others still wait. If memory is full again by the
 //!    time that a connection runs, it returns to the front of the queue.
-//! 4. [`Account::end_response_grant`] ends the grant once the session has had its chance to use it,
+//! 4. [`Account::end_response_grant`] ends the grant after the loop has next visited the session,
 //!    so that its next large response waits like any other.
 
 use std::collections::VecDeque;

@@ -127,6 +127,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
                 queues.input.push(slot);
             }
         }
+        // A connection with deferred appends must not be asked for their results yet.
         if connection.session.awaits_flush() && !queues.deferred_flush.contains(slot) {
             queues.flush.push(slot);
         }

@@ -28,19 +28,19 @@ use super::Server;
 const LARGE_INPUT_BYTES: usize = 128 << 10;
 const SMALL_INPUTS_MAX: u8 = 8;
 
-/// For this long after another client's request, bulk input is read in slices. A bulk connection
-/// that is alone gets its whole read budget, which costs less for each record.
+/// For this long after another client's request, bulk input is read in slices. Later it is read in
+/// larger pieces, which cost less for each record.
 const SLICING_TIME: Duration = Duration::from_millis(100);
 
 /// The smallest slice is the read budget divided by this, and at least one read.
 const SLICES_PER_BUDGET: usize = 4;
 
-/// If other clients make each turn long, the smallest slice would starve a backfill. So a turn earns
-/// it one byte for each this many nanoseconds, which guarantees it about 62 MB/s.
+/// If other clients make each turn long, the smallest slice would starve a backfill. So the slice
+/// grows with the time that the turn has taken so far, at this rate: 8 ms earn 500 KB.
 ///
-/// That rate must be below a disk's. A turn sometimes waits for the sync of the previous slice, and
-/// so would otherwise earn an ever larger slice.
-const NANOS_PER_BYTE: u128 = 16;
+/// The rate must be below a disk's. The loop itself syncs bulk appends that are small or cannot
+/// wait, so a larger slice can lengthen the next turn, which must not earn a still larger one.
+const EARNED_BYTES_PER_MS: u128 = 62_500;
 
 /// The interval at which background syncs are polled.
 const SYNC_POLL: Duration = Duration::from_millis(1);
@@ -125,14 +125,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.bulk.has_unflushed_input = true;
     }
 
-    /// How much bulk input this turn takes.
+    /// How much input all bulk connections together may take in this turn.
     fn slice_bytes(&self) -> usize {
         if !self.bulk.has_others(self.now.mono) {
+            // Nobody is delayed, so only the limits of an ordinary input phase apply.
             return self.phase_work;
         }
         let smallest = READ_BYTES.max(self.limits.read_budget / SLICES_PER_BUDGET);
         let turn_time = self.clock.mono().saturating_sub(self.now.mono);
-        let earned = usize::try_from(turn_time.as_nanos() / NANOS_PER_BYTE).unwrap_or(usize::MAX);
+        let earned = turn_time.as_nanos() * EARNED_BYTES_PER_MS / 1_000_000;
+        let earned = usize::try_from(earned).unwrap_or(usize::MAX);
         earned.max(smallest).min(self.phase_work)
     }
 
@@ -144,10 +146,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
         &mut self,
         timeout: Option<Duration>,
     ) -> Option<Duration> {
-        // Any work that is ready makes the timeout zero. So if it is still the `SYNC_POLL` that
-        // `bulk_timeout` has asked for, the loop has nothing else to do.
-        let awaits_only_sync = self.broker.is_syncing_deferred() && timeout == Some(SYNC_POLL);
-        if !awaits_only_sync || self.bulk.has_others(self.now.mono) {
+        if !self.broker.is_syncing_deferred() {
+            return timeout;
+        }
+        let has_earlier_work = timeout.is_some_and(|timeout| timeout < SYNC_POLL);
+        if has_earlier_work || self.bulk.has_others(self.now.mono) {
             return timeout;
         }
         self.broker.wait_for_deferred_sync(SYNC_POLL);

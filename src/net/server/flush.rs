@@ -14,7 +14,9 @@
 //! A *bulk* connection sends a lot at once, as a backfill does (`bulk.rs`). Under `--fsync always`,
 //! syncing its appends would delay every other client. So the broker may *defer* them: it leaves
 //! them out of the next flushes, and syncs them in the background (`broker/write/deferred.rs`).
-//! Some turns later, one flush takes all deferred appends, which *ends the deferral*.
+//! Some turns later, one flush takes all deferred appends, which *ends the deferral*. The loop asks
+//! for that at once if a connection cannot wait, or if the broker stops. That flush then syncs them
+//! itself.
 //!
 //! Until then they have no result, so the connection waits in the `deferred_flush` queue, which
 //! rule 1 does not look at. After any flush that leaves nothing deferred, it moves to the `flush`
@@ -85,16 +87,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let Some(connection) = self.table.get(slot) else {
             return;
         };
-        self.bulk.must_end_deferral |= !can_respond_late(connection);
-        // A connection in the `flush` queue is asked for all its results after the very next flush,
-        // so none of its appends may stay deferred.
         if self.table.queues.flush.contains(slot) {
-            // An earlier request still waits there, such as a transaction's end that needs several
-            // flushes. That is no append, so `can_respond_late` was false.
-            debug_assert!(self.bulk.must_end_deferral, "a response overtakes its sync");
-        } else {
-            self.table.queues.deferred_flush.push(slot);
+            // An earlier request that needs several flushes, such as the end of a transaction,
+            // keeps it there. So the next flush asks it for the results of its appends too.
+            self.bulk.must_end_deferral = true;
+            return;
         }
+        if !can_respond_late(connection) {
+            self.bulk.must_end_deferral = true;
+        }
+        self.table.queues.deferred_flush.push(slot);
     }
 
     /// What this flush may do with deferred appends. Only `FlushAll` is binding. With the other
@@ -116,7 +118,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     #[inline]
     fn release_deferred_connections(&mut self) {
         while let Some(slot) = self.table.queues.deferred_flush.pop() {
-            // Its session still awaits a flush, so this chooses the `flush` queue.
+            // Its session awaits a flush and it is deferred no longer, so it goes to `flush`.
             self.table.enqueue(slot);
         }
     }

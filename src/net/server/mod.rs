@@ -85,8 +85,8 @@ pub(crate) struct Server<F: Fs, T> {
 
     limits: Limits,
     pub(super) max_connections_per_ip: Option<u32>,
-    /// How much work a phase may do in one turn, in the unit of `work.rs`: one byte processed, or
-    /// roughly a nanosecond. Wakeups have a limit of their own.
+    /// The size of a phase's budget, in the unit of `work.rs`: one byte processed, or roughly a
+    /// nanosecond. The input phase can take two budgets, and wakeups have a limit of their own.
     phase_work: usize,
 
     /// When this turn began.

@@ -22,6 +22,9 @@
 //! orderings that matter. The main one is that the flush precedes the output, so that no response
 //! overtakes its sync (`flush.rs`). An error of one connection never ends the loop; only a failed
 //! poll does.
+//!
+//! The broker keeps the results of a flush only until `Broker::end_turn`, in phase 5
+//! (`broker/turn.rs`). So the requests of phase 8 belong to the next turn's flush.
 
 use std::time::Duration;
 
@@ -63,7 +66,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn set_time(&mut self, now: Now) {
         self.now = now;
         // Absence is the time for which the process was stopped (`paused`) or the machine slept.
-        // The monotonic clock omits it, so that no client times out for it.
+        // Our clock subtracts it (`clock/listening.rs`), so that no client times out for it.
         let absence = self.clock.absence();
         self.shared.paused = absence.paused;
         self.broker.note_absence(now, absence);
@@ -125,7 +128,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.broker.refusal_log_deadline().is_some() {
             self.broker.log_delayed_refusals(self.now.mono);
         }
-        // The broker drops the results of this flush. Any later request belongs to its next turn.
+        // The sessions have read the results of this flush, so the broker can drop them.
         self.broker.end_turn();
     }
 
@@ -163,7 +166,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     ///
     /// Bulk connections, which send a lot at once, are read only now, so that they delay no
     /// response of this turn (`bulk.rs`). This turn's flush is over, so a later one covers their
-    /// appends. The broker counts their requests towards its next turn.
+    /// appends.
     fn work_ahead(&mut self) {
         // When the broker next has something to do. This limits the next poll, and tells the next
         // turn whether to run a tick.
@@ -172,15 +175,15 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.serve_bulk_queue();
         }
         // Old records have their checksums checked before they are sent. The broker checks those
-        // that lagging consumers will fetch next, unless the next turn has work queued already. Bulk
-        // input and the retries of wakeups do not count, and wait for the check.
+        // that lagging consumers will fetch next, unless that would delay a request or a response
+        // that is queued already. Bulk input and streams that are catching up can wait for it.
         if self.broker.wants_check_ahead() && !self.table.has_work() {
             self.broker.check_ahead();
         }
     }
 
     /// Reports the turn's duration to the metrics. It adds the time for which the process was
-    /// stopped or blocked during the turn, which the monotonic clock omits.
+    /// stopped or blocked during the turn, which our clock omits.
     fn record_duration(&mut self) {
         self.turn_ended_at = self.clock.mono();
         let absent = self

@@ -164,12 +164,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 Halt::StreamPaused => connection.is_stream_paused = true,
                 Halt::OutOfMemory | Halt::Idle => {}
             }
-            // This covers `OutOfMemory`, and also a wakeup that had room for only some records.
+            // Whatever the reason for the halt, the session may have held a response back for lack
+            // of memory. It then waits in a queue until the close phase grants it some.
             connection.queue_for_response_memory(memory);
             self.shared.recycle_outbox(&mut connection.session);
         }
-        // A grant of memory for one large response (`memory.rs`) lasts for one call, even if the
-        // budget allowed no wakeup. A session that still needs one queues for it again.
+        // Such a grant lets a session exceed its memory limit (`memory.rs`), so it must not outlast
+        // this visit, whether it was used or not. A session that still needs one queues again.
         connection.account.end_response_grant();
         // Only wakeups queue the records of a CONSUME, so `ack=auto` begins to wait for them here.
         self.auto_commits
