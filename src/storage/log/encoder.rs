@@ -6,15 +6,15 @@
 //!
 //! A segment has one of three record formats ([`Layout`]). Format 3 is Kafka's record batch.
 //! Formats 1 and 2 are this broker's own, and store each record by itself. Records arrive either as
-//! a Kafka producer's batch, or as *single records* from the broker's text protocol (the *line
-//! protocol*) and from the broker itself:
+//! a Kafka producer's batch, or as *single records* from the broker's text protocol and from the
+//! broker itself:
 //!
 //! | Input | Method |
 //! |---|---|
 //! | a Kafka producer's batch | [`Encoder::put_batch`] |
 //! | a single record, in any format | [`Encoder::put_record`] |
 //! | many single records, in format 1 or 2 | the fast path [`Encoder::put_similar`] |
-//! | a line protocol batch, in format 2 | the fast path [`Encoder::put_packed`] |
+//! | a text protocol batch, in format 2 | the fast path [`Encoder::put_packed`] |
 
 use super::Log;
 use super::marks::Marks;
@@ -233,7 +233,7 @@ impl<F: Fs> Encoder<'_, F> {
         (count, None)
     }
 
-    /// A fast path for a line protocol [`Batch`], whose records are already *packed*: encoded as
+    /// A fast path for a text protocol [`Batch`], whose records are already *packed*: encoded as
     /// format 2 stores them, apart from their headers. All of them get the timestamp `now_ms`.
     ///
     /// The records are copied in runs that end where the next index entry is due, so only the first

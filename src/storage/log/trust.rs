@@ -3,7 +3,7 @@
 //! The broker verifies stored batches before it sends them, so that damage on the disk never
 //! reaches a client (`read/check.rs`). A read can skip that work for two kinds of records:
 //!
-//! - [`Recent`]: records that were appended in the last 30 to 60 seconds, and verified then.
+//! - [`Recent`]: records that were published in the last 30 to 60 seconds, and verified on append.
 //! - [`ChecksAhead`]: older records that were verified in slices a moment ago, because a consumer
 //!   is about to fetch them (`read/check_ahead.rs`).
 //!
@@ -36,8 +36,8 @@ pub(in crate::storage) const SLICE_BYTES: u64 = 256 << 10;
 /// A check ahead expires this long after it was planned, because the disk may change afterwards.
 const VALID_MS: u64 = 5000;
 
-/// A log keeps at most this many checks ahead, one for each reader. A further one evicts the
-/// oldest.
+/// A log keeps at most this many checks ahead, and a further one evicts the oldest. A reader
+/// normally needs one at a time, but checks are not tied to readers.
 const READERS_MAX: usize = 8;
 
 /// A *check ahead*: the progress in verifying the batches that one reader is expected to fetch

@@ -20,7 +20,7 @@ use crate::storage::{Error, FsyncPolicy, LogContext};
 /// usually stays within 1 MiB even with the batch that crosses the limit.
 pub(super) const WRITE_BUFFER_BYTES: usize = 960 * 1024;
 
-/// Writeback is requested in pieces of at least this size.
+/// [`pace_writeback`] requests writeback in pieces of at least this size.
 const WRITEBACK_BYTES: u64 = 1024 * 1024;
 
 /// Under `--fsync never`, all logs together request one piece of [`WRITEBACK_BYTES`] in this time.

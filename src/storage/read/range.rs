@@ -27,7 +27,8 @@ pub struct BatchLimits {
     /// The largest total size of the batches.
     pub max_bytes: u64,
     /// The limit on memory: how many of those bytes may be held there until they are sent, because
-    /// they were converted or come from a cache. A range of a file does not count.
+    /// they were converted or come from a cache. A range of a file does not count. Batches that
+    /// were verified in the tail cache are sent from there even above this limit (`check.rs`).
     pub made_bytes: u64,
     /// Whether the first batch is returned whatever its size: Kafka's `minOneMessage`.
     pub has_to: bool,

@@ -11,6 +11,8 @@
 //!
 //! The start marker tells a deleted segment from a lost one, because retention renames it before it
 //! deletes a segment. With `start-100` and an oldest segment at 300, offsets 100-299 are missing.
+//! Old releases delete segments without renaming it, so each startup notes in the leader epochs
+//! file whether all markers are up to date (`LeaderEpochs::has_recorded_starts`).
 //!
 //! This file also derives which records may have been unsynced at a crash. The scan needs that to
 //! tell the traces of a power cut from damage.
@@ -40,8 +42,11 @@ pub(super) enum Synced {
 
 /// Whether a recovery point is plausible for a log whose last segment has the base offset
 /// `last_base`. It may lie beyond that segment's records, which can be lost, but not beyond the
-/// offsets that one segment can span. A point beyond those is rejected even though the loss of
-/// later segments could explain it.
+/// offsets that one segment can span.
+///
+/// The loss of later segments could explain a point beyond those, but so could one wrong digit.
+/// Believing a wrong number would move the log end there for good, while rejecting it costs a scan
+/// of the whole log, and at worst leaves such a loss unnoticed.
 pub(crate) fn is_possible_recovery_point(point: i64, last_base: Option<i64>) -> bool {
     last_base.is_none_or(|base| point <= base.saturating_add(SEGMENT_OFFSETS_MAX))
 }
@@ -51,6 +56,7 @@ impl<F: Fs> Opening<'_, F> {
     pub(super) fn read_checkpoints(&mut self, listing: &Listing, is_clean: bool) {
         let checkpoints = &self.context.checkpoints;
         let last_base = listing.logs.last_key_value().map(|(base, _)| *base);
+        // This comes first, because it may change the line that the `match` reads to `UNKNOWN`.
         self.recovery_point = self.checked_recovery_point(last_base);
         self.synced = match checkpoints.recovery_line(self.topic, self.partition) {
             // `None`: the partition has no line. `UNKNOWN`: its line says that the point was lost.
@@ -70,7 +76,7 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     /// Returns the stored recovery point. If it is missing or implausible, returns 0, so that the
-    /// whole log is scanned. An implausible one is also removed from the checkpoint.
+    /// whole log is scanned. An implausible one is also marked `UNKNOWN` in the checkpoint.
     pub(super) fn checked_recovery_point(&self, last_base: Option<i64>) -> i64 {
         let checkpoints = &self.context.checkpoints;
         let point = checkpoints.recovery_point(self.topic, self.partition);
@@ -137,8 +143,8 @@ impl<F: Fs> Opening<'_, F> {
             false
         };
         if !is_moved {
-            // Keeps the broker from declaring the markers up to date. The next startup would take
-            // this gap for a loss.
+            // This startup must not note in the leader epochs file that all markers are up to date,
+            // or the next one would take this gap for a loss.
             self.context.has_unrecorded_start.set(true);
         }
     }

@@ -1,13 +1,37 @@
 //! Keeps track of a log's idempotent producers across restarts: Kafka's `ProducerStateManager`.
 //!
-//! To recognize a retried batch, a log remembers each producer's last sequence numbers
-//! (`../producers.rs`). Startup could recover them by replaying the whole log. To shorten that, the
-//! log stores a *snapshot* of its producers and transactions as of some offset, and startup replays
-//! only the batches after it.
+//! # Producer snapshots
 //!
-//! This file expires producers, and counts them toward the broker's limit. `schedule.rs` decides
-//! when a running log makes a snapshot, and `shutdown.rs` makes the last one. `../snapshots.rs`
-//! does the I/O.
+//! **Why.** To recognize a retried batch, a log remembers each producer's last sequence numbers
+//! (`../producers.rs`). A *snapshot*, in the file `producers`, stores them and the transactions as
+//! of some offset. Startup then replays only the later batches (`recovery/producers/`), and still
+//! knows the producers whose batches retention has deleted.
+//!
+//! **Taken.** A snapshot is first serialized and queued in memory. That happens:
+//!
+//! - after a roll, and after startup has replayed a sealed segment;
+//! - once the whole log is durable, if 64 MiB of batches (`INTERVAL_BYTES`) follow the last one, if
+//!   the broker has requested one, or if a transaction index was rebuilt.
+//!
+//! **Written.** Another thread writes a queued snapshot once the log is durable up to its offset,
+//! so that a crash cannot leave a snapshot that is ahead of the log. Two callers bypass the queue,
+//! and write on their own thread: a clean shutdown, and retention after a failed write.
+//!
+//! **Withheld.** There are two cases:
+//!
+//! - While a backup runs, queued snapshots wait, and those of the second bullet above are not
+//!   taken. The backup must not copy a snapshot that is newer than its copy of the log.
+//! - While a transaction is *in doubt*, because damage has destroyed its commit or abort marker,
+//!   none is taken or written. A snapshot does not record the doubt, so the next startup must
+//!   replay the damage to find it again.
+//!
+//! Before it deletes a segment, retention waits for any queued or failed snapshot, unless the file
+//! covers that segment already. It does not wait for one that was never taken.
+//!
+//! # Files
+//!
+//! This file expires producers, and counts them toward the broker's limit. `schedule.rs` takes the
+//! snapshots of a running log, and `shutdown.rs` the last one. `../snapshots.rs` does the I/O.
 
 mod schedule;
 mod shutdown;
@@ -95,8 +119,8 @@ impl<F: Fs> ProducerState<'_, F> {
         if self.producers.len() < count {
             // Make the removal final, or the next failed write would revert it.
             self.producers.confirm();
-            // The file still lists the expired producers, so ask for a snapshot. Set the dirty flag
-            // too, or `take_snapshot` would skip a log that has no producer left.
+            // The file still lists the expired producers, so it is stale (see `schedule.rs`). Set
+            // the dirty flag too, or `take_snapshot` would skip a log that has no producer left.
             self.snapshots.is_stale = true;
             self.snapshots.mark_outdated();
         }
@@ -139,8 +163,8 @@ impl<F: Fs> ProducerState<'_, F> {
 
     /// Adds to the broker's count of producers, and reserves disk space for this log's snapshot.
     ///
-    /// Retention deletes a segment only after a snapshot covers it. So that it can do so on a full
-    /// disk, the data directory has a placeholder file, `spare`, which is deleted to make room.
+    /// Retention may have to write a snapshot before it can delete a segment. To make room for that
+    /// on a full disk, it deletes `spare`, a placeholder file in the data directory.
     fn add_to_total(&self, added: usize) {
         self.context.producers.update(|total| total + added);
         let snapshot_bytes = PRODUCER_BYTES * self.producers.len() as u64;

@@ -1,24 +1,20 @@
-//! Decides when a running log makes a snapshot of its producers.
+//! Takes and writes the producer snapshots of a running log, by the rules in `mod.rs`.
 //!
-//! A snapshot goes through two steps:
+//! The broker requests snapshots from one log at a time (`Log::request_snapshot`). It begins with
+//! the logs that the next startup would replay most of, and then turns to those whose file is
+//! *stale*: it lists expired producers, or lacks some that startup has replayed.
 //!
-//! 1. It is *taken*: the state is serialized and queued in memory. That happens after a roll, every
-//!    64 MiB of batches, after startup has replayed a sealed segment, and on the broker's request.
-//! 2. It is *written* to the file `producers` in the background, but only once the log is durable
-//!    up to the snapshot's offset. So a crash never leaves a snapshot that is ahead of the log.
+//! These fields of `Snapshots` keep track:
 //!
-//! Three fields of `Snapshots` lead to the next snapshot:
-//!
-//! | Field | Meaning | Reset when |
+//! | Field | Meaning | Reset by |
 //! |---|---|---|
-//! | `bytes` | the size of the batches since the last snapshot | a snapshot is taken |
-//! | `is_stale` | the log asks the broker for a snapshot, whatever `bytes` is | it is requested |
-//! | `is_due` | a snapshot is requested, and waits until the log is durable | it is taken |
+//! | `bytes` | the size of the batches since the last snapshot | taking a snapshot |
+//! | `is_stale` | the file is stale, and the broker has yet to react | the broker's request |
+//! | `is_due` | a snapshot is requested | `store_if_due`, once the whole log is durable |
 //!
-//! `bytes` is also the dirty flag: `is_outdated()` means `bytes > 0`, and `mark_outdated()` raises
-//! it to 1 for a change that no batch made. The broker calls `Log::request_snapshot` for one log
-//! at a time: first for those with the most `bytes`, to shorten the next startup, then for stale
-//! ones.
+//! `bytes` is also the *dirty flag*, which says that the state has changed since the last snapshot.
+//! `is_outdated()` tests `bytes > 0`, and `mark_outdated()` counts one byte for a change that no
+//! batch made. Unlike `is_stale`, the dirty flag alone does not make the broker request a snapshot.
 
 use super::ProducerState;
 use crate::format::Layout;
@@ -45,14 +41,15 @@ impl<F: Fs> ProducerState<'_, F> {
     pub(in crate::storage) fn snapshot_after_recovery(&mut self) {
         let replayed_bytes = self.snapshots.bytes;
         self.take_snapshot(self.marks.next());
-        // Taking the snapshot has reset `bytes`, but only `store_if_due` starts its write, and an
-        // idle log may not get there. With `bytes` restored, the broker still sees that a startup
-        // would replay much, and requests a snapshot, which calls `store_if_due`.
+        // The snapshot is only queued, so that opening many logs does not start as many writes. It
+        // waits for the next `store_if_due`, as after a sync or before retention deletes a segment.
+        // An idle log has neither, so undo the reset of `bytes`: if they are many, the broker then
+        // requests a snapshot, which starts the write.
         self.snapshots.bytes = replayed_bytes;
     }
 
-    /// Advances both steps. Takes a snapshot if one is due and the whole log is durable, and starts
-    /// to write the newest queued snapshot whose offset is durable.
+    /// Takes a snapshot if one is due and the whole log is durable. Then starts to write the newest
+    /// queued snapshot whose offset is durable.
     #[inline]
     pub(in crate::storage) fn store_if_due(&mut self) {
         if self.context.are_snapshots_paused.get() {
@@ -60,8 +57,8 @@ impl<F: Fs> ProducerState<'_, F> {
             return;
         }
         let is_requested = self.snapshots.is_due;
-        let is_due = is_requested || self.snapshots.bytes >= INTERVAL_BYTES;
-        if is_due && self.active.buffer.is_empty() && self.marks.is_durable() {
+        let needs_snapshot = is_requested || self.snapshots.bytes >= INTERVAL_BYTES;
+        if needs_snapshot && self.active.buffer.is_empty() && self.marks.is_durable() {
             self.snapshots.is_due = false;
             self.take_snapshot(self.marks.next());
         }
@@ -78,6 +75,10 @@ impl<F: Fs> ProducerState<'_, F> {
 
     /// Writes a snapshot as of the log end offset on the calling thread, in place of any queued
     /// ones. The whole log must be durable.
+    ///
+    /// With a transaction in doubt, it writes nothing and returns `Ok`. Only shutdown meets that
+    /// case. Retention calls this after a failed write, but a doubt arises only while the log is
+    /// opened, so no write can have been tried while it lasts.
     pub(in crate::storage::log) fn write_snapshot_now(&mut self) -> Result<(), Error> {
         if self.has_lost_txn_outcome() {
             return Ok(());
@@ -101,6 +102,7 @@ impl<F: Fs> ProducerState<'_, F> {
     }
 
     /// Serializes the producers, and lists the `.txnindex` files that are to be written with them.
+    /// Below the offset `snapshots.indexed`, those files are complete on disk already.
     pub(super) fn snapshot(&self, end: i64) -> Snapshot {
         Snapshot {
             text: self.producers.text(end),
@@ -112,11 +114,8 @@ impl<F: Fs> ProducerState<'_, F> {
         }
     }
 
-    /// Whether damage in the log has destroyed the outcome (commit or abort) of a transaction whose
-    /// batches are still there. Such batches are *in doubt*.
-    ///
-    /// No snapshot is made then. A snapshot does not record the doubt, so the next startup must
-    /// replay the damaged part of the log to find it again.
+    /// Whether a transaction is in doubt, so that snapshots are withheld (`mod.rs`). The doubt ends
+    /// when the log start offset passes its batches.
     pub(super) fn has_lost_txn_outcome(&self) -> bool {
         self.producers
             .transactions

@@ -1,4 +1,4 @@
-//! Stores the last producer snapshot of a clean shutdown, for the log end offset.
+//! Stores the last producer snapshot (`mod.rs`) at a clean shutdown, as of the log end offset.
 //!
 //! It replaces any queued snapshots. So that all logs can share their syncs, the broker takes these
 //! steps after `Log::begin_close`:
@@ -19,8 +19,8 @@ impl<F: Fs> ProducerState<'_, F> {
         if !self.health.takes_appends() || self.has_lost_txn_outcome() {
             return false;
         }
-        // `discard_queued` waits for a running write, empties the queue, and resets `bytes` and
-        // `is_due`. It returns whether any of the three showed that the file is behind the log.
+        // `discard_queued` waits for a running write, and returns whether the file is behind the
+        // log: a snapshot was queued or requested, or the dirty flag set. It resets all three.
         let needs_snapshot = self.snapshots.discard_queued();
         if !needs_snapshot {
             return false;

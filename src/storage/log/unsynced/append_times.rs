@@ -8,7 +8,8 @@
 //! | a blocking one | if due | [`Log::write_append_times_if_due`] |
 //! | a roll under `--fsync always` | if due | the same |
 //!
-//! The write after a background sync does not reset the count that decides when a write is due.
+//! A write is *due* once enough rolls have gone without one to be worth rewriting the whole file.
+//! The write after a background sync does not reset that count of rolls.
 
 use std::path::Path;
 

@@ -83,7 +83,7 @@ impl<F: Fs> Log<F> {
         true
     }
 
-    /// Blocks until job 1 has finished, if it is running, and handles its result.
+    /// Blocks until job 1 (the directory) has finished, if it is running, and handles its result.
     pub(super) fn finish_directory_sync(&mut self) -> Result<(), Error> {
         let is_directory = |syncing: &mut Syncing| matches!(syncing, Syncing::Directory { .. });
         let running = self.unsynced.syncing.take_if(is_directory);
@@ -103,7 +103,7 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Handles the result of job 2, which must be the running job.
+    /// Handles the result of job 2 (a sealed segment), which must be the running job.
     fn finish_segment_sync(&mut self) -> Result<(), Error> {
         let Some(Syncing::Segment { base, log, indexes }) = self.unsynced.syncing.take() else {
             return Ok(());
@@ -142,8 +142,8 @@ impl<F: Fs> Log<F> {
         // meanwhile, that sync must have succeeded too.
         self.check_data_sync(segment.files.log.confirm_sync())?;
         self.drop_failed_indexes(base, failed);
-        // `sync_oldest` checks the high watermark first, because a roll calls it within an append.
-        // No append calls `background`.
+        // Unlike `sync_oldest`, this needs no guard for the high watermark. `background` runs only
+        // in the broker's tick, after the flush has published or refused the clients' appends.
         self.note_durable_below(segment.next_base);
         Ok(())
     }

@@ -28,7 +28,7 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Does job 2 for the oldest unsynced segment on the calling thread, after job 1.
+    /// Syncs the directory, and then the oldest unsynced segment, on the calling thread.
     pub(in crate::storage) fn sync_oldest(&mut self) -> Result<(), Error> {
         self.sync_directory()?;
         let Some(segment) = self.unsynced.segments.pop_front() else {

@@ -4,6 +4,8 @@
 //! so those that it lacks up to there are built again. For example, the scan starts at offset 900,
 //! and the last time entry is for offset 400. Either no later batch has a larger timestamp, or the
 //! crash has lost their entries. Only the batch headers from 400 to 900 can tell, so they are read.
+//!
+//! In an entry of either index, `relative` is a batch's last offset minus the base offset.
 
 use std::io;
 

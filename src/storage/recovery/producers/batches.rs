@@ -27,7 +27,8 @@ impl<F: Fs> Opening<'_, F> {
         let bases: Vec<i64> = log.segments.bases_from(first).collect();
         let mut producers = std::mem::take(&mut log.producers);
         let mut result = Ok(());
-        // The audit of the partition's transactions, which only damage makes necessary.
+        // After damage, `replay_lost` searches the partition for the outcomes of its transactions
+        // (`../txn_audit.rs`). The result is kept here, so that it searches only once.
         let mut cached_audit = None;
         for base in bases {
             let last_append_ms = self.segment_last_append_ms(log, base);

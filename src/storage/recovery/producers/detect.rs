@@ -22,6 +22,8 @@ impl<F: Fs> Opening<'_, F> {
         log: &Log<F>,
         listing: &Listing,
     ) -> Result<bool, Error> {
+        // `has_kafka_batches` covers the scanned segments, and `has_producers` is true if the
+        // directory has a snapshot file.
         Ok(self.has_kafka_batches
             || log.segments.active.layout == Layout::V3
             || listing.has_producers

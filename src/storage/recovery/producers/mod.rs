@@ -1,16 +1,19 @@
 //! Restores a partition's idempotent producers and transactions when its log is opened.
 //!
-//! The log needs each producer's last sequence numbers to detect duplicates, and the open and
-//! aborted transactions to serve `read_committed`. Reading the whole log for them would be slow, so
-//! they come from three sources:
+//! `log/producer_state/mod.rs` explains producer snapshots. The state has three sources:
 //!
-//! 1. The snapshot, in the file `producers`, has the state at some offset.
+//! 1. The snapshot has the producers and the open transactions as of some offset.
 //! 2. The transaction indexes (`.txnindex` files) list the aborted transactions below that offset.
-//! 3. The batches from that offset on are *replayed*: applied to the state as if just appended.
+//! 3. The later batches are *replayed*: applied to the state as if just appended.
 //!
-//! If a transaction index is damaged, the transactions of the whole log are replayed. If the
-//! snapshot is missing, damaged or has an offset outside the log, the producers are too. That
-//! includes batches of any age: the clock may be wrong, so a replay never expires a producer.
+//! | What is usable | Transactions are replayed from | Producers are replayed from |
+//! |---|---|---|
+//! | the snapshot and the indexes | the snapshot's offset | the snapshot's offset |
+//! | only the snapshot | the first segment | the snapshot's offset |
+//! | no snapshot | the first segment | the first segment |
+//!
+//! A snapshot is unusable if it is damaged, or its offset is outside the log. A replay includes
+//! batches of any age, and expires no producer, because the clock may be wrong.
 //!
 //! `stored.rs` loads the first two sources, and `batches.rs` replays the third. `detect.rs` tells
 //! beforehand whether the log can have producers at all.
@@ -36,7 +39,8 @@ impl<F: Fs> Opening<'_, F> {
         listing: &Listing,
     ) -> Result<(), Error> {
         let covered = self.load_stored_state(log, listing)?;
-        // A transaction may be of any age, so without its indexes the whole log is read.
+        // The transactions never start later than the producers (see the table), so they decide
+        // where reading begins. The producers skip the batches below `producers_end`.
         let replay_from = covered
             .transactions_end
             .unwrap_or(log.segments.first_base());
@@ -48,7 +52,7 @@ impl<F: Fs> Opening<'_, F> {
         }
         // The replay may have brought back producers that were evicted, so apply their limit.
         log.producer_state().count_recovered();
-        request_snapshot_if_changed(log);
+        mark_stale_if_changed(log);
         // Forget the aborts whose records retention or compaction has removed.
         log.drop_obsolete_aborts();
         snapshot_replayed_segments(log, replay_from);
@@ -66,16 +70,18 @@ impl<F: Fs> Opening<'_, F> {
     }
 }
 
-/// Asks the broker for a snapshot, if the log has producers and its stored state is outdated.
+/// Marks the snapshot file as stale, if the log has producers and the file is behind them. The
+/// broker then requests a new snapshot (see the table in `log/producer_state/schedule.rs`).
 ///
-/// A replayed producer counts as last seen at its segment's last append. Without a snapshot, each
-/// crash would move that time forward, and delay the expiry.
-fn request_snapshot_if_changed<F: Fs>(log: &mut Log<F>) {
+/// That snapshot fixes when each replayed producer was last seen. A replay takes that time from the
+/// last append to the batch's segment. In the active segment, it moves on with every append, so
+/// repeated crashes would keep an idle producer from expiring.
+fn mark_stale_if_changed<F: Fs>(log: &mut Log<F>) {
     log.snapshots.is_stale = log.snapshots.is_outdated() && log.producer_count() > 0;
 }
 
-/// Queues a snapshot at once if a sealed segment was replayed. The broker gets to a request only
-/// later, and retention could delete that segment first. Retention does wait for a queued snapshot.
+/// Takes a snapshot at once if a sealed segment was replayed. Retention waits for a queued snapshot
+/// but not for a stale file, so it could otherwise delete the only record of a producer.
 fn snapshot_replayed_segments<F: Fs>(log: &mut Log<F>, replay_from: i64) {
     let has_replayed_sealed = replay_from < log.segments.active.base;
     if has_replayed_sealed && log.marks.is_durable() && log.health.may_change_files() {

@@ -17,7 +17,9 @@ use crate::storage::recovery::Opening;
 /// must be replayed from the start of the log.
 #[derive(Default)]
 pub(super) struct Covered {
+    /// The snapshot's offset.
     pub(super) producers_end: Option<i64>,
+    /// The same offset, or `None` if the transaction indexes are unusable.
     pub(super) transactions_end: Option<i64>,
 }
 
@@ -51,6 +53,7 @@ impl<F: Fs> Opening<'_, F> {
             // Set the dirty flag, so that shutdown writes a snapshot even if no batch is replayed.
             log.snapshots.mark_outdated();
         }
+        // Tell the running log up to where the snapshot file and the index files are complete.
         log.snapshots.stored = covered.producers_end.unwrap_or(0);
         log.snapshots.indexed = covered.transactions_end.unwrap_or(0);
         Ok(covered)

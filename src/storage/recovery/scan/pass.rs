@@ -109,6 +109,7 @@ impl<F: Fs> Scan<'_, F> {
     }
 
     /// In the last segment, the evidence with which the walk checks the final batch's base offset.
+    /// No checksum covers that offset in a Kafka batch, and no later batch can contradict it.
     fn log_end_evidence(&self) -> Option<LogEndEvidence> {
         if self.role != Role::Last {
             return None;

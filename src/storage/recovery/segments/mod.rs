@@ -1,14 +1,15 @@
 //! Chooses the segments that recovery must scan, and acts on what each scan finds.
 //!
-//! After a clean shutdown, no segment is scanned. After a crash, every segment from the recovery
-//! point on is. Either way, the last segment is then opened as the active one.
+//! After a crash, every segment from the recovery point on is scanned. After a clean shutdown, that
+//! happens only if a short check of the last segment fails. Either way, the last segment is then
+//! opened as the active one.
 //!
 //! | File | Job |
 //! |---|---|
 //! | `clean.rs` | opens the last segment after a clean shutdown |
 //! | `sealed.rs` | recovers a sealed segment |
 //! | `last.rs` | recovers the last segment, and decides whether it is truncated |
-//! | `sync_and_scan.rs` | the first step of both: syncs a segment, scans it, and reports damage |
+//! | `sync_and_scan.rs` | syncs and scans a segment for those two, and reports damage |
 //!
 //! Here `base` is a segment's base offset, and `size` the size of its `.log` file.
 //! `health.may_change_files()` is false on a read-only file system, where nothing is repaired.
@@ -57,8 +58,8 @@ impl<F: Fs> LastSegment<F> {
 }
 
 impl<F: Fs> Opening<'_, F> {
-    /// Opens the last segment. Unless the shutdown was clean, it first recovers every segment that
-    /// reaches the recovery point.
+    /// Opens the last segment. Unless the shutdown was clean and `open_clean` accepts the segment,
+    /// it first recovers every segment that reaches the recovery point.
     pub(super) fn recover_segments(
         &mut self,
         listing: &Listing,

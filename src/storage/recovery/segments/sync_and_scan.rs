@@ -73,8 +73,9 @@ impl<F: Fs> Opening<'_, F> {
         }
     }
 
-    /// Syncs a segment and drops it from the page cache, so that the scan reads from the disk.
-    /// After a failed fsync, the cache may hold bytes that the disk does not.
+    /// Syncs a segment and drops it from the page cache, so that the scan reads from the disk. If
+    /// an earlier fsync failed, as before the restart, the cache may hold bytes that the disk does
+    /// not. If this sync fails, the cache is kept, and the log takes no appends.
     fn sync_before_scan(&mut self, file: &F::File, path: &Path) -> io::Result<()> {
         let synced = if !self.health.may_change_files() {
             Ok(())

@@ -29,7 +29,8 @@ pub(super) const LONG_BATCH_BYTES: u32 = 64 * 1024;
 /// The size of the magic number and the offset, with which a record in format 1 begins.
 const V1_PREFIX_BYTES: usize = 10;
 
-/// A power cut keeps or loses a page as a whole.
+/// The unit in which [`fill_unwritten`] assumes that a power cut loses bytes. A disk can also lose
+/// a single sector of a page, which recovery looks for (`recovery/scan/cause.rs`).
 const PAGE_BYTES: u64 = 4096;
 
 /// The offsets and the record format that the batches of a segment must have.
@@ -172,6 +173,7 @@ impl Bounds {
         let is_successor = |bytes: &[u8]| {
             let (magic, offset) = bytes.split_at(bytes.len().min(MAGIC.len()));
             let offset = offset.first_chunk::<8>().map(|o| i64::from_be_bytes(*o));
+            // `upper` itself is allowed: it is the offset after the last record within the bounds.
             let is_higher = |offset| offset > head.last_offset && offset <= self.upper;
             MAGIC.starts_with(magic) && offset.is_none_or(is_higher)
         };
@@ -205,7 +207,8 @@ impl Bounds {
             (head, stored)
         };
         if self.layout == Layout::V1 {
-            // Without a checksum, only the header of the next record confirms the length.
+            // Without a checksum, only the header of the next record confirms the length. One at
+            // `upper` is left to the slow path, whose `has_v1_successor` accepts it.
             let next = self.layout.head(bytes.get(head.length as usize..)?).ok()?;
             if next.first_offset <= head.last_offset || next.first_offset >= self.upper {
                 return None;
