@@ -149,8 +149,8 @@ fn is_moved(error: &Error) -> bool {
 }
 
 fn partition_list(topic: &str, partitions: &[u32]) -> String {
-    let named = partitions.iter().take(NAMED_PARTITIONS);
-    let names: Vec<_> = named.map(|number| format!("{topic}/{number}")).collect();
+    let first = partitions.iter().take(NAMED_PARTITIONS);
+    let names: Vec<_> = first.map(|number| format!("{topic}/{number}")).collect();
     match partitions.len() - names.len() {
         0 => names.join(", "),
         others => format!("{} and {others} more", names.join(", ")),

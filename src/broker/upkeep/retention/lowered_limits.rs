@@ -411,18 +411,18 @@ impl Retention {
         }
         let (changes, remedy) = (changes.join(" and "), remedy(&state.limits));
         let loss = state.forecast.describe();
-        let start = if state.limits.iter().any(|it| it.is_repeated) {
+        let which_start = if state.limits.iter().any(|it| it.is_repeated) {
             "an earlier start"
         } else {
             "this start"
         };
         Some(match elapsed_ms {
             None => format!(
-                "{start} changed {changes}, so retention is about to delete {loss}. To keep \
+                "{which_start} changed {changes}, so retention is about to delete {loss}. To keep \
                  them, {remedy}"
             ),
             Some(elapsed_ms) => format!(
-                "{start} changed {changes}, so {} ago retention began to delete {loss}. If that \
+                "{which_start} changed {changes}, so {} ago retention began to delete {loss}. If that \
                  was a mistake, {remedy}; only a backup has the deleted records",
                 span(Duration::from_millis(elapsed_ms.unsigned_abs()))
             ),
