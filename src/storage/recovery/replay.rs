@@ -144,13 +144,12 @@ impl Transactions {
         bad: &Stretch,
         cached_audit: &mut Option<Audit>,
     ) -> io::Result<()> {
-        let findings = match cached_audit {
-            Some(findings) => findings,
-            None => {
-                let has_damage = true;
-                let findings = audit(&log.context.fs, &log.dir, log.marks.next(), has_damage)?;
-                cached_audit.insert(findings)
-            }
+        let findings = if let Some(findings) = cached_audit {
+            findings
+        } else {
+            let has_damage = true;
+            let findings = audit(&log.context.fs, &log.dir, log.marks.next(), has_damage)?;
+            cached_audit.insert(findings)
         };
         let lost = bad.offset..bad.next_offset;
         for doubt in findings.in_doubt.values() {
