@@ -1,7 +1,8 @@
 //! What a connection knows about its socket.
 //!
-//! Events are edge-triggered: each change is reported once. So the connection remembers an event
-//! ([`Readiness`], in `transport.rs`) until a read or write shows that it no longer holds.
+//! Events are edge-triggered: each change is reported once. So the connection remembers each event
+//! ([`Readiness`], in `transport.rs`). It stays readable or writable until a read or write shows
+//! otherwise.
 
 use super::transport::Readiness;
 
@@ -24,8 +25,8 @@ pub(super) struct SocketState {
 enum Eof {
     NotReported,
     Reported,
-    /// The peer has also been sent a probe, which it answers with a reset if it has closed the
-    /// connection rather than only ended its output (`Connection::detect_closed_peer`).
+    /// The peer has also been probed, if its kind of socket allows that. It answers with a reset if
+    /// it has closed the connection (`Connection::detect_closed_peer`).
     Probed,
 }
 

@@ -45,8 +45,8 @@ pub(super) struct Connection<F: Fs, T> {
     readiness: SocketState,
     /// Set while the next bytes of its output are not in the page cache.
     cold: Option<Box<ColdWait>>,
-    /// How much of its output had reached the peer at the last check. An idle connection has neither
-    /// this nor cold output, so both are boxed to keep the slab small.
+    /// How much of its output had reached the peer at the last check. Most connections never have
+    /// this or cold output before they close, so both are boxed to keep the slab small.
     delivery: Option<Box<Delivery>>,
     /// How demanding its recent input was, which decides when its next input is read.
     pub(super) load: Load,

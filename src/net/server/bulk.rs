@@ -38,8 +38,8 @@ const SLICES_PER_BUDGET: usize = 4;
 /// If other clients make each turn long, the smallest slice would starve a backfill. So the slice
 /// grows with the time that the turn has taken so far, at this rate: 8 ms earn 500 KB.
 ///
-/// The rate must be below a disk's. The loop itself syncs bulk appends that are small or cannot
-/// wait, so a larger slice can lengthen the next turn, which must not earn a still larger one.
+/// A disk must write a slice in less time than it took to earn. Otherwise a turn that waits for the
+/// disk would earn a larger slice, which would make the next turn wait longer still.
 const EARNED_BYTES_PER_MS: u128 = 62_500;
 
 /// The interval at which background syncs are polled.
@@ -48,8 +48,9 @@ const SYNC_POLL: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(super) struct Bulk {
     large_bytes: usize,
-    /// Whether a bulk connection was served since the last flush. That happens at the end of a
-    /// turn, so poll must not sleep before the next flush, even if no append is deferred.
+    /// Whether a bulk connection was served since the last flush. Its appends came after this turn's
+    /// flush, so poll must not sleep. `Broker::has_deferred` alone would not say so, because only
+    /// `--fsync always` defers appends.
     has_unflushed_input: bool,
     /// Whether a bulk connection needs its results from the very next flush (rule 2 in `flush.rs`).
     pub(super) must_end_deferral: bool,

@@ -81,19 +81,21 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
 // Rule 2.
 impl<F: Fs, T: Transport> Server<F, T> {
-    /// Puts a connection that awaits a flush after bulk input into the `deferred_flush` queue. If
-    /// it cannot wait there for several turns, the next flush will end the deferral.
+    /// Decides how a connection waits for its responses after bulk input. Usually it waits in the
+    /// `deferred_flush` queue for as long as the broker likes. In two cases it cannot, and the next
+    /// flush must end the deferral.
     pub(super) fn defer_responses(&mut self, slot: usize) {
         let Some(connection) = self.table.get(slot) else {
             return;
         };
         if self.table.queues.flush.contains(slot) {
-            // An earlier request that needs several flushes, such as the end of a transaction,
-            // keeps it there. So the next flush asks it for the results of its appends too.
+            // Case 1: it is in the `flush` queue already, for an earlier request that needs several
+            // flushes. After the next one it is asked for all its results, so they must exist.
             self.bulk.must_end_deferral = true;
             return;
         }
         if !can_respond_late(connection) {
+            // Case 2: it needs its results at once. Ending the deferral moves it to `flush`.
             self.bulk.must_end_deferral = true;
         }
         self.table.queues.deferred_flush.push(slot);
@@ -127,8 +129,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
 /// Whether the connection's responses may come several turns late. That needs both of these:
 ///
 /// - It is still a bulk connection. Any other is due a prompt response.
-/// - It awaits only appends, whose results the broker keeps for it. Other results, such as that of
-///   an offset commit, can be read only in the turn of their flush.
+/// - It awaits only appends. Those get their results from the flush that ends the deferral. Any
+///   other request, such as an offset commit, gets its result from the very next flush, and must
+///   read it in that turn.
 fn can_respond_late(connection: &Connection<impl Fs, impl Transport>) -> bool {
     connection.load.is_bulk() && connection.session.awaits_only_appends()
 }

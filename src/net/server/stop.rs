@@ -9,7 +9,7 @@ use crate::net::transport::Transport;
 
 use super::Server;
 
-/// A stop ends when no peer has accepted any output for this long.
+/// A stop ends when no socket has taken or delivered any output for this long.
 const IDLE_MAX: Duration = Duration::from_secs(2);
 
 /// The longest wait for peers in all. A container is killed ten seconds after it is told to stop,
@@ -20,7 +20,7 @@ const TOTAL_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Stop {
     began_at: Duration,
-    /// When a peer last accepted output. A send that stops at cold output does not count.
+    /// When a socket last did so. A send that stops at cold output does not count.
     progressed_at: Duration,
 }
 
@@ -49,7 +49,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         });
     }
 
-    /// Gives a stop more time, because a peer has just accepted output.
+    /// Gives a stop more time, because a socket has just taken or delivered output.
     pub(super) fn extend_stop(&mut self) {
         if let Some(stop) = &mut self.stop {
             stop.progressed_at = self.now.mono;

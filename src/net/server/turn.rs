@@ -23,8 +23,8 @@
 //! overtakes its sync (`flush.rs`). An error of one connection never ends the loop; only a failed
 //! poll does.
 //!
-//! The broker keeps the results of a flush only until `Broker::end_turn`, in phase 5
-//! (`broker/turn.rs`). So the requests of phase 8 belong to the next turn's flush.
+//! For the broker, a turn ends earlier, with `Broker::end_turn` in phase 5 (`broker/turn.rs`). So
+//! the requests of phase 8 belong to its next turn, and to that turn's flush.
 
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if self.broker.refusal_log_deadline().is_some() {
             self.broker.log_delayed_refusals(self.now.mono);
         }
-        // The sessions have read the results of this flush, so the broker can drop them.
+        // The sessions have read the results of this flush by now.
         self.broker.end_turn();
     }
 

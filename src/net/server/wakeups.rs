@@ -5,9 +5,9 @@
 //! encode the response or the next records. That is a *wakeup*.
 //!
 //! One append can wake thousands of sessions, and a lagging stream always has more to send. So
-//! wakeups have a *budget*, a limit on what they produce in one turn. The broker reports a
-//! connection only once for each change, so the loop must remember a session that had to stop
-//! early. Such a session returns through the `retries` queue:
+//! wakeups have a *budget*, a limit on what they produce in one turn, and so do retries. The
+//! broker reports a connection only once for each change, so the loop must remember a session that
+//! had to stop early. Such a session returns through the `retries` queue:
 //!
 //! | [`Halt`] | Cause | It joins `retries` |
 //! |---|---|---|
