@@ -17,8 +17,9 @@ use crate::fs::Fs;
 use crate::storage::Prefetch;
 use crate::work::Budget;
 
-/// The longest wait, from the arrival of the request.
-const WAIT_MAX: Duration = Duration::from_millis(30);
+/// The longest wait, from the arrival of the request. The first response of a replay begins with
+/// cold files, and a fast disk needs most of this time for 24 MiB.
+const WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The lookups of more partitions would not fit the work budget of a response.
 const PARTITIONS_MAX: u64 = 256;
