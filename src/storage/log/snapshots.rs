@@ -1,8 +1,7 @@
 //! The file `producers`: what a start knows of the idempotent producers without reading the log for it.
 //!
-//! Its text is taken after a roll, every 64 MiB, when the broker requests it, and at an orderly stop, and written beside the event loop once the log is durable up to the offset that it
-//! names. So a crash leaves no file that knows more than the log, and the start has at most the log behind that offset to read. Retention removes a segment
-//! only once the file knows its producers.
+//! This file queues and writes its snapshots. [`super::producer_state`] explains when they are
+//! taken, written and withheld, and which of them retention waits for.
 
 #![forbid(unsafe_code)]
 
@@ -42,12 +41,13 @@ pub(super) struct Snapshot {
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(in crate::storage) struct Snapshots {
-    /// Bytes of batches that the newest text does not know.
+    /// The size of the batches since the last snapshot was taken; at least 1 after any change.
     pub(in crate::storage) bytes: u64,
-    /// Whether to take a snapshot as soon as the whole log is durable.
-    pub(super) is_due: bool,
-    /// Whether the file has expired producers, or lacks some that startup replayed.
-    pub(in crate::storage) is_stale: bool,
+    /// Whether the broker or an index rebuild wants a snapshot as soon as the whole log is durable.
+    pub(super) is_requested: bool,
+    /// Whether the file lists expired producers, or lacks some that startup replayed. The broker
+    /// reacts with a request, which clears this.
+    pub(in crate::storage) is_file_stale: bool,
     /// Whether shutdown has written the temporary file.
     pub(super) is_staged: bool,
     /// Texts that wait until the log is durable up to their offsets: the first one and the newest. The first is kept, or none would be written while rolls
@@ -65,12 +65,12 @@ pub(in crate::storage) struct Snapshots {
 
 impl Snapshots {
     /// Whether the producers may have changed since the newest snapshot was taken.
-    pub(in crate::storage) fn is_outdated(&self) -> bool {
+    pub(in crate::storage) fn has_changed(&self) -> bool {
         self.bytes > 0
     }
 
-    /// Records that a new snapshot is needed although no batch was appended. It counts as one byte.
-    pub(in crate::storage) fn mark_outdated(&mut self) {
+    /// Records a change that no batch made, as one byte. This does not request a snapshot.
+    pub(in crate::storage) fn mark_changed(&mut self) {
         self.bytes = self.bytes.max(1);
     }
 
@@ -98,15 +98,15 @@ impl Snapshots {
     /// Drops the pending snapshots in favor of one of the whole log. Returns whether the file is out of date.
     pub(super) fn discard_queued(&mut self) -> bool {
         self.wait();
-        let is_outdated = !self.taken.is_empty() || self.bytes > 0 || self.is_due;
+        let is_file_behind = !self.taken.is_empty() || self.has_changed() || self.is_requested;
         self.taken.clear();
-        (self.bytes, self.is_due) = (0, false);
-        is_outdated
+        (self.bytes, self.is_requested) = (0, false);
+        is_file_behind
     }
 
     /// The index of a segment was rewritten, so the next snapshot is due now and must sync it.
     pub(in crate::storage) fn note_rebuilt(&mut self, base: i64) {
-        self.is_due = true;
+        self.is_requested = true;
         self.indexed = self.indexed.min(base);
     }
 
@@ -134,20 +134,20 @@ impl Snapshots {
             Ok(()) => (self.stored, self.indexed) = (end, end),
             Err(error) => {
                 log::warn!("{error}; a start will read more of the log instead");
-                self.mark_outdated();
+                self.mark_changed();
             }
         }
     }
 }
 
 impl<F: Fs> Log<F> {
-    /// The bytes of batches that a snapshot would save the next startup; 0 if that is not worth a snapshot, or one is due already.
+    /// The bytes of batches that a snapshot would save the next startup; 0 if that is not worth a snapshot, or one is requested already.
     pub(crate) fn replay_bytes(&self) -> u64 {
         let snapshots = &self.snapshots;
         let least = REPLAY_BYTES_MIN + PRODUCER_BYTES * self.producers.len() as u64;
         let is_useful = snapshots.bytes >= least
             && self.marks.durable().offset > snapshots.stored
-            && !snapshots.is_due
+            && !snapshots.is_requested
             && self.in_doubt().is_none()
             && self.health.takes_appends();
         if is_useful { snapshots.bytes } else { 0 }
@@ -156,14 +156,14 @@ impl<F: Fs> Log<F> {
     /// Has a snapshot written in the background, now or after the next sync.
     pub(crate) fn request_snapshot(&mut self) {
         if self.replay_bytes() > 0 || self.has_stale_snapshot() {
-            self.snapshots.is_stale = false;
-            self.snapshots.is_due = true;
+            self.snapshots.is_file_stale = false;
+            self.snapshots.is_requested = true;
             self.producer_state().store_if_due();
         }
     }
 
     pub(crate) fn has_stale_snapshot(&self) -> bool {
-        self.snapshots.is_stale && !self.is_read_only()
+        self.snapshots.is_file_stale && !self.is_read_only()
     }
 
     /// Whether the file knows who sent the batches below the offset, where a sealed segment ends: once that is gone, nothing else does. Begins what is missing

@@ -119,10 +119,9 @@ impl<F: Fs> ProducerState<'_, F> {
         if self.producers.len() < count {
             // Make the removal final, or the next failed write would revert it.
             self.producers.confirm();
-            // The file still lists the expired producers, so it is stale (see `schedule.rs`). Set
-            // the dirty flag too, or `take_snapshot` would skip a log that has no producer left.
-            self.snapshots.is_stale = true;
-            self.snapshots.mark_outdated();
+            self.snapshots.is_file_stale = true;
+            // Otherwise `take_snapshot` would skip a log that has no producer left.
+            self.snapshots.mark_changed();
         }
     }
 

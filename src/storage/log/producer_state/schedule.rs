@@ -1,20 +1,7 @@
 //! Takes and writes the producer snapshots of a running log, by the rules in `mod.rs`.
 //!
-//! The broker requests snapshots from one log at a time (`Log::request_snapshot`). It begins with
-//! the logs that the next startup would replay most of, and then turns to those whose file is
-//! *stale*: it lists expired producers, or lacks some that startup has replayed.
-//!
-//! These fields of `Snapshots` keep track:
-//!
-//! | Field | Meaning | Reset by |
-//! |---|---|---|
-//! | `bytes` | the size of the batches since the last snapshot | taking a snapshot |
-//! | `is_stale` | the file is stale, and the broker has yet to react | the broker's request |
-//! | `is_due` | a snapshot is requested | `store_if_due`, once the whole log is durable |
-//!
-//! `bytes` is also the *dirty flag*, which says that the state has changed since the last snapshot.
-//! `is_outdated()` tests `bytes > 0`, and `mark_outdated()` counts one byte for a change that no
-//! batch made. Unlike `is_stale`, the dirty flag alone does not make the broker request a snapshot.
+//! The broker requests snapshots from one log at a time (`Log::request_snapshot`): first from those
+//! that the next startup would replay most of, and then from those whose file is stale.
 
 use super::ProducerState;
 use crate::format::Layout;
@@ -41,25 +28,23 @@ impl<F: Fs> ProducerState<'_, F> {
     pub(in crate::storage) fn snapshot_after_recovery(&mut self) {
         let replayed_bytes = self.snapshots.bytes;
         self.take_snapshot(self.marks.next());
-        // The snapshot is only queued, so that opening many logs does not start as many writes. It
-        // waits for the next `store_if_due`, as after a sync or before retention deletes a segment.
-        // An idle log has neither, so undo the reset of `bytes`: if they are many, the broker then
-        // requests a snapshot, which starts the write.
+        // The write is not started here, or opening many logs would start as many writes. Undo the
+        // reset of `bytes`, by which the broker picks the logs to request a snapshot from. In an
+        // idle log, that request is what starts the write.
         self.snapshots.bytes = replayed_bytes;
     }
 
-    /// Takes a snapshot if one is due and the whole log is durable. Then starts to write the newest
-    /// queued snapshot whose offset is durable.
+    /// Takes a snapshot if the whole log is durable, and one is requested or [`INTERVAL_BYTES`] have
+    /// passed. Then starts to write the newest queued snapshot whose offset is durable.
     #[inline]
     pub(in crate::storage) fn store_if_due(&mut self) {
         if self.context.are_snapshots_paused.get() {
             // A backup is running, and must not copy a snapshot that is newer than its log.
             return;
         }
-        let is_requested = self.snapshots.is_due;
-        let needs_snapshot = is_requested || self.snapshots.bytes >= INTERVAL_BYTES;
+        let needs_snapshot = self.snapshots.is_requested || self.snapshots.bytes >= INTERVAL_BYTES;
         if needs_snapshot && self.active.buffer.is_empty() && self.marks.is_durable() {
-            self.snapshots.is_due = false;
+            self.snapshots.is_requested = false;
             self.take_snapshot(self.marks.next());
         }
         let durable_offset = self.marks.durable().offset;
@@ -77,10 +62,9 @@ impl<F: Fs> ProducerState<'_, F> {
     /// ones. The whole log must be durable.
     ///
     /// With a transaction in doubt, it writes nothing and returns `Ok`. Only shutdown meets that
-    /// case. Retention calls this after a failed write, but a doubt arises only while the log is
-    /// opened, so no write can have been tried while it lasts.
+    /// case: retention calls this after a failed snapshot write, and such a log has tried none.
     pub(in crate::storage::log) fn write_snapshot_now(&mut self) -> Result<(), Error> {
-        if self.has_lost_txn_outcome() {
+        if self.has_txn_in_doubt() {
             return Ok(());
         }
         self.snapshots.discard_queued();
@@ -94,8 +78,8 @@ impl<F: Fs> ProducerState<'_, F> {
     /// Skips a log that is unchanged and knows no producer or transaction, and one that has a
     /// transaction in doubt.
     fn take_snapshot(&mut self, end: i64) {
-        let has_something_to_store = self.snapshots.is_outdated() || !self.producers.is_empty();
-        if has_something_to_store && !self.has_lost_txn_outcome() {
+        let has_something_to_store = self.snapshots.has_changed() || !self.producers.is_empty();
+        if has_something_to_store && !self.has_txn_in_doubt() {
             self.forget_idle();
             self.snapshots.enqueue(end, self.snapshot(end));
         }
@@ -116,7 +100,7 @@ impl<F: Fs> ProducerState<'_, F> {
 
     /// Whether a transaction is in doubt, so that snapshots are withheld (`mod.rs`). The doubt ends
     /// when the log start offset passes its batches.
-    pub(super) fn has_lost_txn_outcome(&self) -> bool {
+    pub(super) fn has_txn_in_doubt(&self) -> bool {
         self.producers
             .transactions
             .in_doubt_from(self.log_start)

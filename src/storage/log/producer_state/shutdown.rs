@@ -16,11 +16,11 @@ use crate::storage::names::PRODUCERS;
 impl<F: Fs> ProducerState<'_, F> {
     /// Writes the snapshot to its temporary file, if one is needed. Returns whether it did.
     pub(crate) fn stage(&mut self) -> bool {
-        if !self.health.takes_appends() || self.has_lost_txn_outcome() {
+        if !self.health.takes_appends() || self.has_txn_in_doubt() {
             return false;
         }
         // `discard_queued` waits for a running write, and returns whether the file is behind the
-        // log: a snapshot was queued or requested, or the dirty flag set. It resets all three.
+        // log: a snapshot was queued or requested, or the state changed. It resets all three.
         let needs_snapshot = self.snapshots.discard_queued();
         if !needs_snapshot {
             return false;
@@ -32,8 +32,8 @@ impl<F: Fs> ProducerState<'_, F> {
         );
         self.snapshots.is_staged = staged.is_ok();
         if staged.is_err() {
-            // Set the dirty flag again, so that `close` retries, and logs a failure.
-            self.snapshots.mark_outdated();
+            // Make `close` retry, and log a failure.
+            self.snapshots.mark_changed();
         }
         staged.is_ok()
     }

@@ -62,7 +62,7 @@ impl<F: Fs> Opening<'_, F> {
                 drop(log.report_damage(base, bad.position, bad.offset, bad.next_offset));
             }
             match replayed_bytes {
-                // The next startup would replay these bytes again. This also sets the dirty flag.
+                // The next startup would replay these bytes again.
                 Ok(bytes) => log.snapshots.bytes += bytes,
                 Err(error) => result = Err(error),
             }

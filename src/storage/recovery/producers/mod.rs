@@ -71,13 +71,13 @@ impl<F: Fs> Opening<'_, F> {
 }
 
 /// Marks the snapshot file as stale, if the log has producers and the file is behind them. The
-/// broker then requests a new snapshot (see the table in `log/producer_state/schedule.rs`).
+/// broker then requests a new snapshot.
 ///
 /// That snapshot fixes when each replayed producer was last seen. A replay takes that time from the
 /// last append to the batch's segment. In the active segment, it moves on with every append, so
 /// repeated crashes would keep an idle producer from expiring.
 fn mark_stale_if_changed<F: Fs>(log: &mut Log<F>) {
-    log.snapshots.is_stale = log.snapshots.is_outdated() && log.producer_count() > 0;
+    log.snapshots.is_file_stale = log.snapshots.has_changed() && log.producer_count() > 0;
 }
 
 /// Takes a snapshot at once if a sealed segment was replayed. Retention waits for a queued snapshot

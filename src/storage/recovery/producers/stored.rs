@@ -50,8 +50,8 @@ impl<F: Fs> Opening<'_, F> {
             log.producers.transactions = Transactions::default();
             // An index file, even an empty one, shows that the partition has had transactions.
             log.producers.transactions.is_used = has_txn_index;
-            // Set the dirty flag, so that shutdown writes a snapshot even if no batch is replayed.
-            log.snapshots.mark_outdated();
+            // Make shutdown write a snapshot even if no batch is replayed.
+            log.snapshots.mark_changed();
         }
         // Tell the running log up to where the snapshot file and the index files are complete.
         log.snapshots.stored = covered.producers_end.unwrap_or(0);
