@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use super::checkpoints::Synced;
+use super::recovery_point::Synced;
 use super::scan::ScanResult;
 use super::{LastSegment, Opening};
 use crate::api::offsets_text;

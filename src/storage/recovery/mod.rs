@@ -19,7 +19,8 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `checkpoints.rs` | checks the recovery point and the log start offset against the log |
+//! | `recovery_point.rs` | checks the recovery point, and derives what may have been unsynced |
+//! | `log_start.rs` | checks the log start offset and the start marker |
 //! | `segments/` | chooses the segments to scan, and acts on the results |
 //! | `scan/` | scans one segment, and tells a torn write from other damage |
 //! | `indexes/` | finds where a scan starts, and rebuilds the indexes from there |
@@ -41,15 +42,16 @@
 //! | `copy.rs`, `prefix.rs` | check and index the copies of backups and standbys |
 
 mod append_times;
-mod checkpoints;
 #[cfg(feature = "cli")]
 pub(crate) mod copy;
 mod gaps;
 mod indexes;
+mod log_start;
 mod open;
 #[cfg(feature = "cli")]
 pub(crate) mod prefix;
 mod producers;
+mod recovery_point;
 mod reopen;
 pub mod repair;
 mod replay;
@@ -82,9 +84,9 @@ use super::log::snapshots::Snapshots;
 use super::log::trust::Trust;
 use super::log::unsynced::Unsynced;
 use super::{Error, LogSettings};
-use checkpoints::Synced;
-pub(crate) use checkpoints::is_possible_recovery_point;
 use gaps::ShortSegment;
+use recovery_point::Synced;
+pub(crate) use recovery_point::is_possible_recovery_point;
 use segments::LastSegment;
 
 /// Stands for the next segment's base offset when a segment is the last of its log.
@@ -183,7 +185,7 @@ impl<'o, F: Fs> Opening<'o, F> {
         old_high_watermark: Option<i64>,
     ) -> Result<(Log<F>, OpenReport), Error> {
         let listing = self.list_files()?;
-        self.read_checkpoints(&listing, is_clean);
+        self.reconcile_checkpoints(&listing, is_clean);
         self.min_end_offset = self.min_end_offset.max(old_high_watermark.unwrap_or(0));
         let last = self.recover_segments(&listing, is_clean)?;
         if let Some(error) = self.failed_sync.take() {
@@ -216,6 +218,21 @@ impl<'o, F: Fs> Opening<'o, F> {
         }
         self.modified_ms = std::mem::take(&mut listing.written_ms);
         Ok(listing)
+    }
+
+    /// Reconciles the recovery point and the start marker with the log, and sets `min_end_offset`.
+    fn reconcile_checkpoints(&mut self, listing: &Listing, is_clean: bool) {
+        let last_base = listing.logs.last_key_value().map(|(base, _)| *base);
+        self.reconcile_recovery_point(last_base, is_clean);
+        let checkpoints = &self.context.checkpoints;
+        let log_start = checkpoints.log_start(self.topic, self.partition);
+        self.reconcile_start_marker(listing, log_start);
+        self.min_end_offset = match last_base {
+            // `build_log` checks the log start offset, once the log end is known.
+            Some(_) => self.recovery_point,
+            // Without segments, these two numbers are the only evidence of assigned offsets.
+            None => self.recovery_point.max(log_start),
+        };
     }
 
     /// The log end offset, which the next append gets. It follows the last intact batch, unless
@@ -252,7 +269,7 @@ impl<'o, F: Fs> Opening<'o, F> {
     fn build_log(&mut self, listing: &mut Listing, last: LastSegment<F>) -> Result<Log<F>, Error> {
         let context = self.context;
         let next_offset = self.log_end_offset(&last);
-        let log_start = self.checked_log_start(next_offset);
+        let log_start = self.load_or_forget_log_start(next_offset);
         let cleaned = self.record_gaps(&mut listing.logs, &last, next_offset)?;
         let append_times = self.append_times(&listing.logs);
         let active_base = last.active.base;

@@ -90,7 +90,7 @@ impl<F: Fs> Log<F> {
             ..Opening::new(context, (topic, partition), dir, config, 0)
         };
         let start = context.checkpoints.log_start(topic, partition);
-        let end = start.max(opening.checked_recovery_point(None));
+        let end = start.max(opening.load_or_forget_recovery_point(None));
         let last = opening
             .placeholder(end)
             .map_err(Error::io("open", data_dir))?;

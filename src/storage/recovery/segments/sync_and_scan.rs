@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::format::Layout;
 use crate::fs::{File, Fs, is_read_only};
 use crate::storage::Error;
-use crate::storage::recovery::checkpoints::Synced;
+use crate::storage::recovery::recovery_point::Synced;
 use crate::storage::recovery::scan::{Role, Scan, ScanResult};
 use crate::storage::recovery::{NO_NEXT_SEGMENT, Opening};
 
