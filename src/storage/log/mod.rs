@@ -16,7 +16,7 @@
 //!
 //! | Subject | Files |
 //! |---|---|
-//! | starting a new segment | `roll.rs`, `sizing.rs`, `unsynced/`, `index_syncs.rs`, `undo.rs` |
+//! | starting a new segment | `roll.rs`, `roll_policy.rs`, `sizing.rs`, `unsynced/`, `index_syncs.rs`, `undo.rs` |
 //! | idempotence and transactions | `producer_state/`, `producers.rs`, `snapshots.rs`, `transactions.rs`, `aborts.rs` |
 //! | failures | `health.rs`, `indexes.rs`, `torn_end.rs` |
 //! | state for `read` | `trust.rs`, `residency.rs`, `in_use.rs` |
@@ -42,6 +42,7 @@ pub(super) mod producers;
 pub(super) mod renames;
 pub(super) mod residency;
 mod roll;
+mod roll_policy;
 pub(super) mod segments;
 pub(super) mod sizing;
 pub(super) mod snapshots;

@@ -8,17 +8,7 @@
 //! 2. [`Log::after_rolls`] updates the producer snapshot and the checkpoints, which makes the roll
 //!    final.
 //!
-//! The fsync policy decides when the files are synced:
-//!
-//! | What is synced | Under `--fsync always` | Under the other policies (`unsynced/`) |
-//! |---|---|---|
-//! | the sealed `.log` file | before the roll | later, in the background |
-//! | the directory | when the new segment is created | later, before that segment is synced |
-//! | the sealed indexes | during or right after the roll | later, with their `.log` file |
-//!
-//! A topic with *automatic segments* rolls at a size that grows with the partition, from 16 MiB up
-//! to `segment.bytes` (`sizing.rs`). It rolls much more often, so its rolls avoid some waits for
-//! the disk.
+//! `roll_policy.rs` has the second step, and says when each file is synced.
 
 #![forbid(unsafe_code)]
 
@@ -31,13 +21,6 @@ use super::index_syncs::{FailedIndexes, IndexSyncs, sync_indexes};
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::{Error, FsyncPolicy};
-
-/// At most this many sealed segments wait for a background sync. A roll that exceeds the limit
-/// syncs the oldest of them itself.
-const UNSYNCED_SEGMENTS_MAX: usize = 4;
-
-/// The same limit for automatic segments, of which this many hold about as much as four full ones.
-const UNSYNCED_AUTOMATIC_SEGMENTS_MAX: usize = 32;
 
 /// The result of [`Log::seal_and_create`].
 struct Rolled<F: Fs> {
@@ -58,9 +41,9 @@ impl<F: Fs> Log<F> {
     /// be empty.
     ///
     /// # Errors
-    /// If the roll fails, the active segment stays the same. There is also an error after a
-    /// successful roll, if a sync in [`Log::after_rolls`] found the disk full (`waits_for_room`):
-    /// the log is read-only then, and the caller must not go on with its append.
+    /// If the roll fails, the active segment stays the same. A failed sync in [`Log::after_rolls`]
+    /// leaves the roll in place, and can make the log read-only. That is an error here only if the
+    /// disk was full; other failures are logged, and refuse later appends.
     pub(in crate::storage) fn roll(&mut self, now_ms: i64) -> Result<(), Error> {
         let has_rolled = self.roll_provisionally(now_ms)?;
         if has_rolled {
@@ -153,73 +136,6 @@ impl<F: Fs> Log<F> {
             }
         }
         created
-    }
-
-    /// Syncs the records that must be durable before a later segment exists.
-    fn sync_before_roll(&mut self) -> Result<(), Error> {
-        if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
-            self.sync_active()?;
-        }
-        // Some records may be durable only as a copy in the broker's journal, a file that lets one
-        // sync cover many partitions. Startup replays the journal into the last segment only, so
-        // this segment must now hold them itself.
-        self.sync_journaled()?;
-        // Unless `--fsync` is `always`, a power cut can take the unsynced end of a sealed segment
-        // and spare the next segment, which leaves a gap in the log. Such a gap must not swallow a
-        // transaction's records or marker (`never` accepts that risk), or a record of the schema
-        // registry's topic, which may reserve a schema's id.
-        let protects_transaction =
-            self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction();
-        let protects_schema_ids = self.topic == crate::api::SCHEMAS_TOPIC;
-        if protects_transaction || protects_schema_ids {
-            // The recovery point must wait for `after_rolls`. It never moves back, but this roll may
-            // yet be undone, together with the last records that are synced here.
-            self.sync_segments()?;
-        }
-        Ok(())
-    }
-
-    /// The second step of one or more rolls. Takes a producer snapshot if one is needed, to be
-    /// written once its records are durable, and raises the recovery point to the durable end. The
-    /// rest depends on `--fsync`:
-    ///
-    /// - Under `always`, the sealed segment is durable. This writes the recovery point, and updates
-    ///   the file `append-times` (when each sealed segment was last appended to). These files may
-    ///   lag behind the log, so a failure to write them is only logged.
-    /// - Otherwise [`Log::background`] does that later, as it syncs the segment. This only limits
-    ///   how many segments wait for it.
-    pub(in crate::storage) fn after_rolls(&mut self) {
-        self.producer_state().snapshot_after_roll();
-        self.producer_state().store_if_due();
-        self.raise_recovery_point();
-        if self.context.fsync == FsyncPolicy::Always {
-            self.write_append_times_if_due();
-            // The checkpoint file has the recovery points of all logs. Startup may open the logs
-            // without syncing each, and sync them together afterwards. Until then their recovery
-            // points may be ahead of the disk, so the file must not be written.
-            let defers_syncs = self.context.defers_syncs();
-            // Automatic segments leave the file to the broker's next periodic checkpoint.
-            if !defers_syncs && !self.config.has_automatic_segments {
-                // The write is skipped too if the file is large compared with the sealed segment.
-                let sealed_bytes = self.segments.last_sealed_bytes();
-                let checkpoints = &self.context.checkpoints;
-                if let Err(error) = checkpoints.write_recovery_point_if_due(sealed_bytes) {
-                    log::warn!("{error}");
-                }
-            }
-            return;
-        }
-        let unsynced_max = if self.config.has_automatic_segments {
-            UNSYNCED_AUTOMATIC_SEGMENTS_MAX
-        } else {
-            UNSYNCED_SEGMENTS_MAX
-        };
-        if self.unsynced.segments.len() > unsynced_max {
-            let synced = self.sync_oldest();
-            if let Err(error) = synced {
-                log::error!("{}: {error}", self.label());
-            }
-        }
     }
 
     /// Creates the files of an empty segment at the log end offset. After an error they are removed

@@ -7,7 +7,7 @@
 //! 1. [`copy_torn_write`] *quarantines* the bytes: it copies them to a `.torn` file, where an
 //!    operator can inspect them.
 //! 2. [`truncate`] removes them from the segment.
-//! 3. [`resume_appends`] clears `pending_truncation`.
+//! 3. [`resume_appends`] clears `pending_truncation`, and rolls the log if recovery asked for that.
 //!
 //! [`Log::truncate_torn_write`] takes the steps for one log, and [`sync_opened`] for all logs at
 //! startup.
@@ -160,7 +160,7 @@ fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
 fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
     log.pending_truncation = None;
     if log.segments.active.must_roll {
-        // Recovery has closed this segment to appends, for example because it has other damage.
+        // Recovery has closed this segment: offsets were lost or skipped, or an index is partial.
         log.roll(now_ms)?;
     }
     Ok(())

@@ -6,7 +6,7 @@
 //!   segment at 300, offsets 100-299 are missing.
 //!
 //! Releases up to 0.5.0 delete segments without renaming the marker. So a gap counts as a loss only
-//! if the last startup noted that all markers were up to date (`LeaderEpochs::has_recorded_starts`).
+//! if the last startup found all markers up to date (`LeaderEpochs::has_recorded_starts`).
 
 use super::Opening;
 use crate::api::offsets_text;

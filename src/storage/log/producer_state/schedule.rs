@@ -34,7 +34,7 @@ impl<F: Fs> ProducerState<'_, F> {
         self.snapshots.bytes = replayed_bytes;
     }
 
-    /// Takes a snapshot if the whole log is durable, and one is requested or [`INTERVAL_BYTES`] have
+    /// Takes a snapshot if the whole log is durable, and one is requested or `INTERVAL_BYTES` have
     /// passed. Then starts to write the newest queued snapshot whose offset is durable.
     #[inline]
     pub(in crate::storage) fn store_if_due(&mut self) {

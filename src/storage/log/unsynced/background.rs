@@ -16,9 +16,9 @@ use crate::storage::log::index_syncs::{FailedIndexes, sync_index_files};
 use crate::storage::names::segment_file;
 
 impl<F: Fs> Log<F> {
-    /// Advances the syncs that rolls have left to do, without waiting for the disk: starts the next
-    /// one, or handles the result of one that has finished. A failed sync makes the partition
-    /// read-only.
+    /// Advances the syncs that rolls have left to do: starts the next one, or handles the result of
+    /// one that has finished. It blocks only for a running write of `append-times`, or to repeat a
+    /// job that found no free descriptor. A failed sync makes the partition read-only.
     ///
     /// Returns whether the caller should call again soon. It returns false if no file descriptor is
     /// free, and the sync is then left for a later call.
@@ -70,7 +70,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Returns whether the directory entries of all segments are durable. If they are not, this
-    /// starts the directory sync, but does not wait for it.
+    /// starts the directory sync, and blocks only where [`Log::background`] does.
     pub(in crate::storage) fn poll_directory_sync(&mut self) -> bool {
         while self.unsynced.new_segments > 0 {
             let has_more = self.background();

@@ -1,7 +1,7 @@
 //! Syncs what a roll has left unsynced, under `--fsync never` and `--fsync <n>ms`.
 //!
-//! Under these policies a roll does not wait for the disk, since that would block the event loop.
-//! It leaves two jobs in [`Unsynced`], which are done in this order:
+//! Under these policies a roll avoids blocking the event loop (`../roll_policy.rs` has the
+//! exceptions). It leaves two jobs in [`Unsynced`], which are done in this order:
 //!
 //! 1. Sync the partition's directory. Until then, a power cut can take the new segment's files,
 //!    even if their contents were synced.

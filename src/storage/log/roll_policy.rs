@@ -1,0 +1,96 @@
+//! Decides what a roll (`roll.rs`) syncs first, and what it stores afterwards.
+//!
+//! | What is synced | Under `--fsync always` | Under the other policies (`unsynced/`) |
+//! |---|---|---|
+//! | the sealed `.log` file | before the roll | later, unless [`Log::sync_before_roll`] needs it |
+//! | the directory | when the new segment is created | later, before that segment is synced |
+//! | the sealed indexes | during or right after the roll | later, in the background |
+//!
+//! A topic with *automatic segments* (`sizing.rs`) rolls much more often, so its rolls avoid some
+//! waits for the disk.
+
+#![forbid(unsafe_code)]
+
+use super::Log;
+use crate::fs::Fs;
+use crate::storage::{Error, FsyncPolicy};
+
+/// At most this many sealed segments wait for a background sync.
+const UNSYNCED_SEGMENTS_MAX: usize = 4;
+
+/// The same limit for automatic segments, of which this many hold about as much as four full ones.
+const UNSYNCED_AUTOMATIC_SEGMENTS_MAX: usize = 32;
+
+impl<F: Fs> Log<F> {
+    /// Syncs the records that must be durable before a later segment exists.
+    pub(super) fn sync_before_roll(&mut self) -> Result<(), Error> {
+        if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
+            self.sync_active()?;
+        }
+        // Some records may be durable only as a copy in the broker's journal, a file that lets one
+        // sync cover many partitions. Startup replays the journal into the last segment only, so
+        // this segment must now hold them itself.
+        self.sync_journaled()?;
+        // Unless `--fsync` is `always`, a power cut can take the unsynced end of a sealed segment
+        // and spare the next segment, which leaves a gap in the log. Such a gap must not swallow a
+        // transaction's records or marker (`never` accepts that risk), or a record of the schema
+        // registry's topic, which may reserve a schema's id.
+        let protects_transaction =
+            self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction();
+        let protects_schema_ids = self.topic == crate::api::SCHEMAS_TOPIC;
+        if protects_transaction || protects_schema_ids {
+            // Not `sync_written`, which would raise the recovery point for good: this roll may yet
+            // be undone, together with the last records that are synced here.
+            self.sync_segments()?;
+        }
+        Ok(())
+    }
+
+    /// Makes one or more rolls final. Takes a producer snapshot if one is needed, and raises the
+    /// recovery point to the durable end, in memory.
+    pub(in crate::storage) fn after_rolls(&mut self) {
+        self.producer_state().snapshot_after_roll();
+        self.producer_state().store_if_due();
+        self.raise_recovery_point();
+        if self.context.fsync == FsyncPolicy::Always {
+            // The sealed segment is durable. The files that describe it can follow at once.
+            self.write_append_times_if_due();
+            write_recovery_point_if_due(self);
+        } else {
+            limit_unsynced_segments(self);
+        }
+    }
+}
+
+/// Writes the checkpoint file that has the recovery points of all logs, unless it is large compared
+/// with the sealed segment. The file may lag behind, so a failure is only logged.
+fn write_recovery_point_if_due<F: Fs>(log: &Log<F>) {
+    if log.context.defers_syncs() {
+        // Startup has yet to sync the opened logs, so their points may be ahead of the disk.
+        return;
+    }
+    if log.config.has_automatic_segments {
+        // These leave the file to the broker's next periodic checkpoint.
+        return;
+    }
+    let sealed_bytes = log.segments.last_sealed_bytes();
+    let checkpoints = &log.context.checkpoints;
+    if let Err(error) = checkpoints.write_recovery_point_if_due(sealed_bytes) {
+        log::warn!("{error}");
+    }
+}
+
+/// Syncs the oldest sealed segment on the calling thread, if too many wait for a background sync.
+fn limit_unsynced_segments<F: Fs>(log: &mut Log<F>) {
+    let unsynced_max = if log.config.has_automatic_segments {
+        UNSYNCED_AUTOMATIC_SEGMENTS_MAX
+    } else {
+        UNSYNCED_SEGMENTS_MAX
+    };
+    if log.unsynced.segments.len() > unsynced_max {
+        let synced = log.sync_oldest();
+        if let Err(error) = synced {
+            log::error!("{}: {error}", log.label());
+        }
+    }
+}
