@@ -410,19 +410,19 @@ impl Retention {
             changes.push(format!("{} from {earlier} to {value}", limit.name));
         }
         let (changes, remedy) = (changes.join(" and "), remedy(&state.limits));
-        let loss = state.forecast.describe();
-        let which_start = if state.limits.iter().any(|it| it.is_repeated) {
+        let records = state.forecast.describe();
+        let start = if state.limits.iter().any(|it| it.is_repeated) {
             "an earlier start"
         } else {
             "this start"
         };
         Some(match elapsed_ms {
             None => format!(
-                "{which_start} changed {changes}, so retention is about to delete {loss}. To keep \
+                "{start} changed {changes}, so retention is about to delete {records}. To keep \
                  them, {remedy}"
             ),
             Some(elapsed_ms) => format!(
-                "{which_start} changed {changes}, so {} ago retention began to delete {loss}. If that \
+                "{start} changed {changes}, so {} ago retention began to delete {records}. If that \
                  was a mistake, {remedy}; only a backup has the deleted records",
                 span(Duration::from_millis(elapsed_ms.unsigned_abs()))
             ),
