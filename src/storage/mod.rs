@@ -40,8 +40,9 @@
 //! 7. The active segment is never deleted. The log start offset never decreases, and the log end
 //!    offset only when an append fails (see 9).
 //! 8. A crash at any moment loses no record that was acknowledged as durable.
-//! 9. An append is all or nothing: after an error, the log is truncated to its previous end. If
-//!    that truncation fails too, or an fsync fails, the partition becomes read-only.
+//! 9. An append is all or nothing. After a failed write, the log is truncated to its written end,
+//!    which also drops other appends that were still buffered. If that truncation fails too, or
+//!    the sync of a `.log` file fails, the partition becomes read-only.
 //! 10. Lookups give the same answers after all indexes are rebuilt from the log.
 
 #![forbid(unsafe_code)]

@@ -42,7 +42,7 @@ pub(super) struct Snapshot {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(in crate::storage) struct Snapshots {
     /// The size of the batches since the last snapshot was taken; at least 1 after any change.
-    pub(in crate::storage) bytes: u64,
+    pub(in crate::storage) bytes_since_snapshot: u64,
     /// Whether the broker or an index rebuild wants a snapshot as soon as the whole log is durable.
     pub(super) is_requested: bool,
     /// Whether the file lists expired producers, or lacks some that startup replayed. The broker
@@ -66,12 +66,12 @@ pub(in crate::storage) struct Snapshots {
 impl Snapshots {
     /// Whether the producers may have changed since the newest snapshot was taken.
     pub(in crate::storage) fn has_changed(&self) -> bool {
-        self.bytes > 0
+        self.bytes_since_snapshot > 0
     }
 
     /// Records a change that no batch made, as one byte. This does not request a snapshot.
     pub(in crate::storage) fn mark_changed(&mut self) {
-        self.bytes = self.bytes.max(1);
+        self.bytes_since_snapshot = self.bytes_since_snapshot.max(1);
     }
 
     /// Begins to write the text that waits, if its time has come.
@@ -92,7 +92,7 @@ impl Snapshots {
     pub(super) fn enqueue(&mut self, end: i64, text: Snapshot) {
         self.taken.truncate(1);
         self.taken.push_back((end, text));
-        self.bytes = 0;
+        self.bytes_since_snapshot = 0;
     }
 
     /// Drops the pending snapshots in favor of one of the whole log. Returns whether the file is out of date.
@@ -100,7 +100,7 @@ impl Snapshots {
         self.wait();
         let is_file_behind = !self.taken.is_empty() || self.has_changed() || self.is_requested;
         self.taken.clear();
-        (self.bytes, self.is_requested) = (0, false);
+        (self.bytes_since_snapshot, self.is_requested) = (0, false);
         is_file_behind
     }
 
@@ -145,12 +145,16 @@ impl<F: Fs> Log<F> {
     pub(crate) fn replay_bytes(&self) -> u64 {
         let snapshots = &self.snapshots;
         let least = REPLAY_BYTES_MIN + PRODUCER_BYTES * self.producers.len() as u64;
-        let is_useful = snapshots.bytes >= least
+        let is_useful = snapshots.bytes_since_snapshot >= least
             && self.marks.durable().offset > snapshots.stored
             && !snapshots.is_requested
             && self.in_doubt().is_none()
             && self.health.takes_appends();
-        if is_useful { snapshots.bytes } else { 0 }
+        if is_useful {
+            snapshots.bytes_since_snapshot
+        } else {
+            0
+        }
     }
 
     /// Has a snapshot written in the background, now or after the next sync.

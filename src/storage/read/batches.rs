@@ -24,8 +24,9 @@ pub(crate) struct BatchRun {
     /// send.
     pub(crate) piece: Option<Piece>,
     /// The number of offsets that the batches span. After compaction they may hold fewer records.
+    /// It is 0 for the empty batch that stands for a gap.
     pub(crate) records: u64,
-    /// Whether the log has further batches, which the limits or the end of a segment have left out.
+    /// Whether the log has further batches after these. It is false if there is no `piece`.
     pub(crate) has_more: bool,
 }
 

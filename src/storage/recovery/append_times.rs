@@ -13,6 +13,8 @@
 //! | 12:00 | 12:00 | it does not, so the modification time is wrong |
 //! | 15:30 | 15:00 | the same, but capped at the current time |
 //! | 20:00 | 09:00 | not even an append now accepts that timestamp, so it is ignored |
+//!
+//! For the active segment, a modification time that is wrong gives the current time instead.
 
 use std::collections::BTreeMap;
 

@@ -122,7 +122,7 @@ impl Rebuild {
                     // This batch of an earlier segment was replayed only to learn which
                     // transactions are open. If it was an abort, `replay` has added it to the index
                     // of `base`, so drop it. It cannot have reached the file: one entry does not
-                    // fill the buffer.
+                    // fill the index's buffer (`BUFFER_ENTRIES`).
                     replayed.indexes.clear();
                 }
                 let next_offset = head.last_offset() + 1;

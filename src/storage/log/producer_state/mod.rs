@@ -96,7 +96,7 @@ impl<F: Fs> ProducerState<'_, F> {
             .write_indexes(self.context, self.dir);
         if self.active.layout == Layout::V3 {
             // Only Kafka's record batches (format 3) have producers, so only they are replayed.
-            self.snapshots.bytes += bytes;
+            self.snapshots.bytes_since_snapshot += bytes;
         }
     }
 

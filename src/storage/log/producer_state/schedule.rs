@@ -19,19 +19,19 @@ impl<F: Fs> ProducerState<'_, F> {
         self.take_snapshot(self.active.base);
         if self.active.layout == Layout::V3 {
             // What the segment already holds comes after the snapshot.
-            self.snapshots.bytes = self.active.written.bytes;
+            self.snapshots.bytes_since_snapshot = self.active.written.bytes;
         }
     }
 
     /// Takes a snapshot as of the log end offset, after startup has replayed batches. The write
     /// buffer must be empty.
     pub(in crate::storage) fn snapshot_after_recovery(&mut self) {
-        let replayed_bytes = self.snapshots.bytes;
+        let replayed_bytes = self.snapshots.bytes_since_snapshot;
         self.take_snapshot(self.marks.next());
-        // The write is not started here, or opening many logs would start as many writes. Undo the
-        // reset of `bytes`, by which the broker picks the logs to request a snapshot from. In an
-        // idle log, that request is what starts the write.
-        self.snapshots.bytes = replayed_bytes;
+        // The write is not started here, or opening many logs would start as many writes. The
+        // broker starts it later, for the logs with the highest count. `take_snapshot` has just
+        // zeroed that count, so restore it.
+        self.snapshots.bytes_since_snapshot = replayed_bytes;
     }
 
     /// Takes a snapshot if the whole log is durable, and one is requested or `INTERVAL_BYTES` have
@@ -42,7 +42,8 @@ impl<F: Fs> ProducerState<'_, F> {
             // A backup is running, and must not copy a snapshot that is newer than its log.
             return;
         }
-        let needs_snapshot = self.snapshots.is_requested || self.snapshots.bytes >= INTERVAL_BYTES;
+        let needs_snapshot =
+            self.snapshots.is_requested || self.snapshots.bytes_since_snapshot >= INTERVAL_BYTES;
         if needs_snapshot && self.active.buffer.is_empty() && self.marks.is_durable() {
             self.snapshots.is_requested = false;
             self.take_snapshot(self.marks.next());
@@ -62,7 +63,7 @@ impl<F: Fs> ProducerState<'_, F> {
     /// ones. The whole log must be durable.
     ///
     /// With a transaction in doubt, it writes nothing and returns `Ok`. Only shutdown meets that
-    /// case: retention calls this after a failed snapshot write, and such a log has tried none.
+    /// case. Retention calls this to retry a failed write, but a log in doubt never tries one.
     pub(in crate::storage::log) fn write_snapshot_now(&mut self) -> Result<(), Error> {
         if self.has_txn_in_doubt() {
             return Ok(());

@@ -17,8 +17,12 @@ use crate::storage::names::segment_file;
 
 impl<F: Fs> Log<F> {
     /// Advances the syncs that rolls have left to do: starts the next one, or handles the result of
-    /// one that has finished. It blocks only for a running write of `append-times`, or to repeat a
-    /// job that found no free descriptor. A failed sync makes the partition read-only.
+    /// one that has finished. It blocks only in rare cases: for a running write of `append-times`,
+    /// without a free descriptor, or after a failed index sync. A failed sync of the `.log` file
+    /// makes the partition read-only.
+    ///
+    /// Call it only when every append has been published or refused. Otherwise the first part of an
+    /// append that has rolled could count as durable, although the append may still fail.
     ///
     /// Returns whether the caller should call again soon. It returns false if no file descriptor is
     /// free, and the sync is then left for a later call.
@@ -70,7 +74,8 @@ impl<F: Fs> Log<F> {
     }
 
     /// Returns whether the directory entries of all segments are durable. If they are not, this
-    /// starts the directory sync, and blocks only where [`Log::background`] does.
+    /// starts the directory sync, and retention asks again later. It repeats `background` only
+    /// while that finishes one job at once and has another to start.
     pub(in crate::storage) fn poll_directory_sync(&mut self) -> bool {
         while self.unsynced.new_segments > 0 {
             let has_more = self.background();
@@ -142,8 +147,7 @@ impl<F: Fs> Log<F> {
         // meanwhile, that sync must have succeeded too.
         self.check_data_sync(segment.files.log.confirm_sync())?;
         self.drop_failed_indexes(base, failed);
-        // Unlike `sync_oldest`, this needs no guard for the high watermark. `background` runs only
-        // in the broker's tick, after the flush has published or refused the clients' appends.
+        // The whole segment is published, because that is a precondition of `background`.
         self.note_durable_below(segment.next_base);
         Ok(())
     }

@@ -63,7 +63,7 @@ impl<F: Fs> Opening<'_, F> {
             }
             match replayed_bytes {
                 // The next startup would replay these bytes again.
-                Ok(bytes) => log.snapshots.bytes += bytes,
+                Ok(bytes) => log.snapshots.bytes_since_snapshot += bytes,
                 Err(error) => result = Err(error),
             }
         }
