@@ -126,7 +126,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.bulk.has_unflushed_input = true;
     }
 
-    /// How much input all bulk connections together may take in this turn.
+    /// The amount of bulk input after which this turn serves no further bulk connection.
     fn slice_bytes(&self) -> usize {
         if !self.bulk.has_others(self.now.mono) {
             // Nobody is delayed, so only the limits of an ordinary input phase apply.

@@ -86,14 +86,14 @@ pub(crate) struct Server<F: Fs, T> {
     limits: Limits,
     pub(super) max_connections_per_ip: Option<u32>,
     /// The size of a phase's budget, in the unit of `work.rs`: one byte processed, or roughly a
-    /// nanosecond. The input phase can take two budgets, and wakeups have a limit of their own.
+    /// nanosecond. The input phase can take several budgets, and wakeups have a limit of their own.
     phase_work: usize,
 
     /// When this turn began.
     now: Now,
     /// When the previous turn ended.
     turn_ended_at: Duration,
-    /// The broker's next deadline, as of the end of the previous turn.
+    /// The broker's next deadline, as of the previous turn's last phase.
     broker_deadline: Option<Duration>,
 
     // The state of the steps of a turn, by phase. Each type is described in its own file.

@@ -9,7 +9,8 @@ use crate::net::transport::Transport;
 
 use super::Server;
 
-/// A stop ends when no socket has taken or delivered any output for this long.
+/// A stop ends when, for this long, no send has succeeded and no lingering connection has delivered
+/// anything.
 const IDLE_MAX: Duration = Duration::from_secs(2);
 
 /// The longest wait for peers in all. A container is killed ten seconds after it is told to stop,
@@ -20,7 +21,7 @@ const TOTAL_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Stop {
     began_at: Duration,
-    /// When a socket last did so. A send that stops at cold output does not count.
+    /// When that last happened. A send that stops at cold output does not count.
     progressed_at: Duration,
 }
 

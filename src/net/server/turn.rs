@@ -23,6 +23,9 @@
 //! overtakes its sync (`flush.rs`). An error of one connection never ends the loop; only a failed
 //! poll does.
 //!
+//! Around its poll, the event loop also waits for a background sync (`bulk.rs`), returns free
+//! memory to the system (`heap.rs`), and notices a stop (`stop.rs`).
+//!
 //! For the broker, a turn ends earlier, with `Broker::end_turn` in phase 5 (`broker/turn.rs`). So
 //! the requests of phase 8 belong to its next turn, and to that turn's flush.
 
