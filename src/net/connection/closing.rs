@@ -56,7 +56,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             Stage::Lingering
         };
         // If it is an `ack=auto` consumer, the next owner of its partitions waits for these last
-        // bytes to arrive. The time limit of that wait (`delivery/auto_commit.rs`) begins anew.
+        // bytes to arrive. The time limit of that wait (`delivery/auto_commit.rs`) starts again.
         self.delivery().restart_idle_time(now);
     }
 
