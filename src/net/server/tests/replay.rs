@@ -81,8 +81,8 @@ fn only_the_partitions_that_fit_the_response_are_checked() {
 }
 
 #[test]
-fn the_wait_for_checks_ends_after_30_ms_or_the_max_wait() {
-    for (max_wait_ms, limit_ms) in [(500, 30), (5, 5)] {
+fn the_wait_for_checks_ends_after_50_ms_or_the_max_wait() {
+    for (max_wait_ms, limit_ms) in [(500, 50), (5, 5)] {
         let (mut rig, _) = with_old_records();
         let start = rig.clock.now();
         let reader = rig.connect(encoded(
