@@ -264,6 +264,24 @@ fn after_a_restart_a_group_is_replaced_by_a_later_one_but_not_by_its_peer() {
 }
 
 #[test]
+fn a_group_without_a_version_stays_replaced_by_its_second_version_after_a_restart() {
+    across_restart(
+        async |sim, _| {
+            let mut end = 5;
+            serve(&sim, "push", [0, 0], &mut end, 70).await;
+            serve(&sim, "push-v2", [end, 5], &mut end, 70).await;
+        },
+        0,
+        async |sim| {
+            let mut successor = Member::start_in(&sim, "push-v2", &["orders"], &[33, 5]).await;
+            traffic(&sim, &mut 33, 700, Some(&mut successor)).await;
+            let answer = expect_groups(&sim, &[]).await.to_string();
+            assert!(answer.contains("has replaced it"), "{answer}");
+        },
+    );
+}
+
+#[test]
 fn a_numbered_instance_that_dies_is_not_replaced_by_the_next_number() {
     scenario(async |sim, _| {
         let mut end = 5;

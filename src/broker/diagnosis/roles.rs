@@ -103,7 +103,8 @@ impl<F: Fs> Broker<F> {
         let is_release = words(group).any(names_release);
         let follows = |name: &[u8], other: &Evidence| match (facts.role, other.created) {
             (Role::Unknown | Role::Missing | Role::Abandoned, _) => {
-                is_release && !self.were_peers(group, name)
+                (is_release || words(name).any(is_version_or_colour))
+                    && !self.were_peers(group, name)
             }
             (_, Some(at)) => {
                 (is_release || !own.members.has_failed())
