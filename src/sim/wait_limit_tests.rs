@@ -112,6 +112,7 @@ fn a_guess_mentions_the_limit_without_a_command_and_any_time_ends_it_but_hides_n
         let answer = expect_groups(&sim, &["no_members"]).await;
         let finding = &answer["findings"][0];
         assert!(finding["advice"].to_string().contains("max.record.wait.ms"));
+        assert!(finding["advice"].to_string().contains("no longer needed"));
         assert!(finding["command"].is_null(), "{finding}");
         set_limit(&mut admin, "-1").await;
         expect_all_clear(&sim).await;
@@ -258,6 +259,8 @@ fn a_crashed_consumer_withholds_the_all_clear_until_the_limit_makes_it_a_problem
         expect_undecided(&sim, "has no consumer").await;
         pause(&sim, &mut end, 2).await;
         expect_problem(&sim, "no_members", "allows 10 minutes").await;
+        let answer = admin.listing("WHY").await.unwrap().concat();
+        assert!(!answer.contains("on a schedule"), "{answer}");
     });
 }
 

@@ -12,6 +12,7 @@ use crate::broker::diagnosis::{is_within, span};
 /// Generations of members that make a loop.
 const LOOP_MIN: u32 = 3;
 
+const START_OR_RETIRE: &str = "Start a consumer, unless it runs on a schedule. If the group is no longer needed, as after a look with kcat -G, its page can remove it, which discards its offsets.";
 const SLOW_POLL: &str =
     "Raise max.poll.interval.ms, or process less between polls (max.poll.records).";
 const SILENT: &str = "The consumer was connected, but sent no heartbeat: its process or network is frozen, or a slow handler blocks the heartbeats, as in kafkajs. Raise session.timeout.ms, or send heartbeats while processing.";
@@ -258,7 +259,10 @@ impl Case<'_> {
                 counted(facts.lag - lag, "record")
             ),
         };
-        let advice = self.guessed("Start a consumer, unless it runs on a schedule.");
+        let advice = self.guessed(match facts.max_wait {
+            Some(_) => "Start a consumer.",
+            None => START_OR_RETIRE,
+        });
         let mut diagnosis = problem(Cause::NoMembers, words, &advice);
         let absence = self.absence();
         let grace = match evidence.last_activity {
