@@ -220,6 +220,19 @@ impl Member {
 }
 
 #[test]
+fn a_start_at_the_end_that_may_be_another_groups_says_so_and_prints_no_reset() {
+    scenario(async |sim, mut admin| {
+        let mut other = Member::join(&sim, "other", &["orders"]).await;
+        let mut member = Member::join(&sim, "g", &["orders"]).await;
+        fetch(&mut other.connection, &[5, 5]).await;
+        fetch(&mut member.connection, &[0, 0]).await;
+        let answer = admin.listing("WHY g").await.unwrap().concat();
+        assert!(answer.contains("may have confused it"), "{answer}");
+        assert!(!answer.contains("groups reset"), "{answer}");
+    });
+}
+
+#[test]
 fn a_group_that_starts_at_the_end_shows_what_it_skipped_also_after_a_commit() {
     scenario(async |sim, mut admin| {
         let mut member = Member::start(&sim, &["orders"], &[5, 5]).await;

@@ -283,6 +283,15 @@ impl<'a> Case<'a> {
             "The group had no committed offset, and began after {}. It gets only newer ones.",
             counted(skipped, "existing record")
         );
+        if first.position.began.is_some_and(|start| start.is_ambiguous) {
+            let advice = "Check its auto.offset.reset: latest, the default of most clients, skips them. Give each application its own client.id.";
+            let detail =
+                "the broker may have confused it with another group of the same client.id and host";
+            return Some(Diagnosis {
+                detail: Some(detail.to_owned()),
+                ..remark(Cause::StartedAtEnd, evidence, advice)
+            });
+        }
         let advice = "That is what auto.offset.reset=latest does, the default of most clients; earliest starts a new group at the beginning. To preview a reset, which also repeats the newer records:";
         let command = format!("groups reset --topic={target} --to-earliest --dry-run");
         Some(remark(Cause::StartedAtEnd, evidence, advice).with_command(&command, self.facts.group))
