@@ -155,6 +155,18 @@ fn the_gap_of_a_renamed_group_is_a_finding_for_15_minutes_with_a_reset_of_its_pa
 }
 
 #[test]
+fn the_gap_of_a_renamed_group_raises_an_alert_while_it_is_a_finding() {
+    scenario(async |sim, _| {
+        let (mut member, mut end) = rename(&sim, "meter-v1", "meter-v2").await;
+        let series =
+            r#"mini_broker_problem{harm="seen",cause="gap_after_rename",topic="orders"} 1"#;
+        assert_eq!(alarms(&sim).await, [series]);
+        traffic(&sim, &mut end, 900, Some(&mut member)).await;
+        assert_eq!(alarms(&sim).await, [""; 0]);
+    });
+}
+
+#[test]
 fn the_advised_reset_ends_the_finding_of_a_gap() {
     scenario(async |sim, mut admin| {
         let (mut member, mut end) = rename(&sim, "meter-v1", "meter-v2").await;

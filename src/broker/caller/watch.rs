@@ -47,8 +47,9 @@ impl<F: Fs> Caller<'_, F> {
         let refusals = broker.recent_refusals(self.now());
         let refused: Vec<_> = refusals.filter_map(|it| self.refusal_concern(it)).collect();
         let of_topics = broker.topic_watch.found.values().flatten();
+        let gaps = broker.gap_concerns(&|resource| self.sees(resource), self.now().mono);
         let mut problems = BTreeSet::new();
-        for it in of_topics.chain(&refused) {
+        for it in of_topics.chain(&refused).chain(&gaps) {
             if is_problem(it) && it.topic.iter().all(|name| self.sees_topic(name)) {
                 // Two invalid names can be escaped to the same label.
                 let topic = it

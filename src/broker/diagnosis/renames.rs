@@ -13,10 +13,12 @@ use crate::api::{PartitionKey, as_word, counted};
 use crate::auth::{Resource, shell_command};
 use crate::broker::Broker;
 use crate::fs::Fs;
-use crate::work::Budget;
+use crate::work::{self, Budget};
 
 /// The partitions whose reset one command previews.
 const RESETS_MAX: usize = 12;
+/// The groups with a gap that one scrape examines.
+const SCRAPED_GROUPS_MAX: usize = 64;
 
 /// Offsets of a partition between the end of one group and the start of the next.
 #[derive(Debug, Clone)]
@@ -56,6 +58,26 @@ impl<F: Fs> Broker<F> {
             self.continue_search(key, &mut gap.search, gap.end, budget);
             known.insert(key, gap);
         }
+    }
+
+    /// The open gaps of the visible groups, for a scrape.
+    pub(in crate::broker) fn gap_concerns(
+        &self,
+        sees: &dyn Fn(Resource<'_>) -> bool,
+        now: Duration,
+    ) -> Vec<Concern> {
+        let groups = self.observations.groups.iter();
+        work::charge(groups.len() * work::ITEM);
+        let renamed = groups.filter(|(name, evidence)| {
+            evidence.gaps.values().any(|gap| gap.search.is_found) && sees(Resource::Group(name))
+        });
+        let concerns = renamed
+            .take(SCRAPED_GROUPS_MAX)
+            .filter_map(|(name, evidence)| {
+                let facts = self.facts(name, evidence, sees, now);
+                gap_concern(&facts, &evidence.gaps, sees, now)
+            });
+        concerns.collect()
     }
 }
 
