@@ -53,6 +53,7 @@ fn records_in_a_topic_that_a_live_group_has_dropped_withhold_the_all_clear_witho
             report.contains("has stopped reading topic signups"),
             "{report}"
         );
+        assert!(!report.contains("is up to date"), "{report}");
         assert!(alarms(&sim).await.is_empty());
 
         member.leave(None).await;

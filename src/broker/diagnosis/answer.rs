@@ -172,6 +172,14 @@ impl Concern {
         rest.fold(self.text.clone(), |all, next| all + " " + next)
     }
 
+    /// Whether it reports records of a group that the group's own cause does not cover.
+    pub(super) fn is_about_unconsumed(&self) -> bool {
+        matches!(
+            self.cause,
+            "dropped_topic" | "gap_after_rename" | "records_deleted" | "unknown_wait"
+        )
+    }
+
     /// Whether it adds nothing to an entry that is already shown.
     fn repeats(&self, earlier: &Self) -> bool {
         let has_same_group = self.group.is_some() && self.group == earlier.group;

@@ -179,6 +179,10 @@ impl Diagnosis {
     /// The name of its cause, and the rest of a sentence that begins with the group.
     pub(crate) fn words(&self) -> (&'static str, &'static str) {
         match self.cause {
+            Cause::UpToDate if self.surprises.iter().any(Concern::is_about_unconsumed) => (
+                "up_to_date",
+                "reads normally, but has not consumed all records",
+            ),
             Cause::UpToDate => ("up_to_date", "is up to date"),
             Cause::CatchingUp if self.time_to_go.is_none() => ("catching_up", "is behind"),
             Cause::CatchingUp => ("catching_up", "is catching up"),
