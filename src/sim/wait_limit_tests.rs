@@ -227,6 +227,36 @@ fn a_restart_keeps_the_time_that_records_have_waited_and_adds_no_downtime() {
 }
 
 #[test]
+fn a_restart_gives_no_all_clear_to_a_group_whose_records_are_older_than_its_limit() {
+    across_restart(
+        async |sim, mut admin| {
+            set_limit(&mut admin, "2m").await;
+            pause(&sim, &mut 5, 4).await;
+            admin.must("COMMIT g orders/0 1").await;
+        },
+        0,
+        async |sim| {
+            sim.sleep(6000).await;
+            expect_undecided(&sim, "may have waited").await;
+            sim.sleep(120_000).await;
+            expect_problem(&sim, "no_members", "allows 2 minutes").await;
+        },
+    );
+}
+
+#[test]
+fn the_backlog_that_a_new_group_finds_does_not_withhold_the_all_clear() {
+    scenario(async |sim, mut admin| {
+        set_limit(&mut admin, "2m").await;
+        sim.sleep(600_000).await;
+        let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+        member.commit(0, 1).await;
+        member.run(&sim, 15, &[5, 5]).await;
+        expect_all_clear(&sim).await;
+    });
+}
+
+#[test]
 fn after_a_restart_the_limit_covers_a_partition_without_a_commit() {
     across_restart(
         async |sim, mut admin| {

@@ -332,6 +332,13 @@ impl Evidence {
         Some(self.arrival_times.get(&partition.key)?.age(offset, now))
     }
 
+    /// Whether the record at this offset may have arrived long before the first sample. That does
+    /// not matter for a new group, for which nothing waited before it existed.
+    pub(super) fn is_arrival_unknown(&self, partition: &Partition<'_>, offset: i64) -> bool {
+        let arrivals = self.arrival_times.get(&partition.key);
+        self.created.is_none() && arrivals.is_some_and(|it| !it.is_observed(offset))
+    }
+
     /// For how long a consumer has held the record at the position; zero if none has fetched it.
     pub(super) fn held_for(&self, partition: &Partition<'_>, now: Duration) -> Duration {
         let started = partition.position.last_start.map(|start| start.at);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::answer::Concern;
-use super::causes::{Diagnosis, LATE, diagnose, rank};
+use super::causes::{Diagnosis, LATE, diagnose, rank, unknown_wait_concern};
 use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
 use super::jumps::{GO_BACK, JumpReport, latest_jump};
@@ -87,6 +87,9 @@ impl<F: Fs> Broker<F> {
                     .surprises
                     .retain(|it| it.cause != "started_at_end");
                 unread.push(gap);
+            }
+            if !diagnosis.is_problem {
+                unread.extend(unknown_wait_concern(&facts, evidence, now.mono));
             }
             report.notes.extend(unread.iter().map(Concern::paragraph));
             diagnosis.surprises.extend(unread);

@@ -11,7 +11,7 @@ use crate::fs::Fs;
 use crate::work::Budget;
 
 /// The partitions whose log needs a look, each with the group's position and its end. A group that
-/// is within its limit by the arrival times alone has none.
+/// is within its limit by the observed arrival times alone has none.
 pub(super) fn near_limit(
     facts: &Facts<'_>,
     evidence: &Evidence,
@@ -23,11 +23,8 @@ pub(super) fn near_limit(
     let near = facts.partitions.iter().filter_map(|partition| {
         let position = evidence.position(partition);
         let age = evidence.age(partition, position, now + SAMPLE_INTERVAL)?;
-        (position < partition.end && age > limit).then_some((
-            partition.key,
-            position,
-            partition.end,
-        ))
+        let may_exceed = age > limit || evidence.is_arrival_unknown(partition, position);
+        (position < partition.end && may_exceed).then_some((partition.key, position, partition.end))
     });
     near.collect()
 }

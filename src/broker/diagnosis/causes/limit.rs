@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use super::{Case, Cause, Diagnosis, waiting};
+use crate::api::as_word;
 use crate::api::units::duration_in_words;
-use crate::broker::diagnosis::answer::Rank;
-use crate::broker::diagnosis::facts::Partition;
+use crate::broker::diagnosis::answer::{Concern, Rank};
+use crate::broker::diagnosis::evidence::Evidence;
+use crate::broker::diagnosis::facts::{Facts, Partition};
 use crate::broker::diagnosis::{dropped_topics, span};
 
 /// It has no command, because a pasted one would hide a real outage.
 const MENTION: &str = "If such waits are normal for this group, state how long they may last in its config max.record.wait.ms.";
 const ADVICE: &str =
     "The group reads, but too late. Make its consumers faster, or let them commit sooner.";
+const UNKNOWN_WAIT_ADVICE: &str = "The broker does not know when it arrived, as after a restart, and counts from the last commit. Check again once the limit has passed.";
 
 fn in_words(limit: Duration) -> String {
     i64::try_from(limit.as_millis()).map_or_else(|_| "any time".to_owned(), duration_in_words)
@@ -26,17 +29,22 @@ impl Case<'_> {
         }
     }
 
-    /// For how long the first record has waited: since its timestamp or its arrival, whichever is
-    /// later. `None` if no sample has found a record near the limit.
-    fn record_wait(&self, partition: &Partition<'_>) -> Option<Duration> {
+    /// The offset of the first record that waits, and the age of its timestamp. `None` if no sample
+    /// has found a record near the limit.
+    fn oldest_record(&self, partition: &Partition<'_>) -> Option<(i64, Duration)> {
         let oldest = self.evidence.oldest_records.get(&partition.key)?;
         let offset = self.evidence.position(partition).max(oldest.search.reached);
-        let since_arrival = self.evidence.age(partition, offset, self.now)?;
-        let since_timestamp = oldest
+        let age = oldest
             .age
             .saturating_add(self.now.saturating_sub(oldest.at));
-        (oldest.search.is_found && offset < partition.end)
-            .then(|| since_arrival.min(since_timestamp))
+        (oldest.search.is_found && offset < partition.end).then_some((offset, age))
+    }
+
+    /// For how long that record has waited: since its timestamp or its arrival, whichever is later.
+    fn record_wait(&self, partition: &Partition<'_>) -> Option<Duration> {
+        let (offset, since_timestamp) = self.oldest_record(partition)?;
+        let since_arrival = self.evidence.age(partition, offset, self.now)?;
+        Some(since_arrival.min(since_timestamp))
     }
 
     /// Whether the cause is a problem only if records wait for too long.
@@ -86,11 +94,37 @@ impl Case<'_> {
                 (diagnosis.advice, diagnosis.command) = (None, None);
             }
             diagnosis.evidence.push(format!(
-                "No record has waited longer than max.record.wait.ms allows: {}.",
+                "No record is known to have waited longer than max.record.wait.ms allows: {}.",
                 in_words(limit)
             ));
         }
     }
+}
+
+/// Withholds the all-clear while a record is older than the limit, and only its unknown time of
+/// arrival keeps the group from being a problem, as after a restart.
+pub(in crate::broker::diagnosis) fn unknown_wait_concern(
+    facts: &Facts<'_>,
+    evidence: &Evidence,
+    now: Duration,
+) -> Option<Concern> {
+    let (limit, case) = (facts.max_wait?, Case::new(facts, evidence, now));
+    let partition = case.partitions().find(|it| {
+        let oldest = case.oldest_record(it);
+        oldest.is_some_and(|(offset, age)| age > limit && evidence.is_arrival_unknown(it, offset))
+    })?;
+    let group = as_word(facts.group);
+    let text = format!("Records of group {group} may have waited longer than its limit");
+    Some(Concern {
+        group: Some(facts.group.into()),
+        topic: Some(partition.topic.to_owned()),
+        evidence: Some(format!(
+            "The timestamp of a record in {partition} is older than max.record.wait.ms allows: {}.",
+            in_words(limit)
+        )),
+        advice: Some(UNKNOWN_WAIT_ADVICE.to_owned()),
+        ..Concern::new(Rank::Undecided, "unknown_wait", &text)
+    })
 }
 
 /// Whether the cause says why records wait.

@@ -17,6 +17,7 @@ use super::{is_within, span};
 use crate::api::{counted, in_quotes};
 use crate::auth::shell_command;
 
+pub(super) use limit::unknown_wait_concern;
 pub(super) use ranks::rank;
 
 /// Records that have waited this long are late for a reason. Healthy rebalances are shorter.
