@@ -549,6 +549,19 @@ fn a_refused_join_is_the_cause_for_a_minute_and_a_fact_after_it() {
 }
 
 #[test]
+fn a_refused_join_does_not_hide_that_the_members_are_stuck() {
+    scenario(async |sim, mut admin| {
+        let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+        member.commit(0, 1).await;
+        member.run(&sim, 400, &[5, 5]).await;
+        let (mut second, metadata) = (sim.connect("second").await, encode_topics(&["orders"]));
+        let request = join_request("sticky", &metadata);
+        second.call(2, &request).await.unwrap();
+        expect(&mut admin, "not_committing", true, "INCONSISTENT_GROUP").await;
+    });
+}
+
+#[test]
 fn a_consumer_that_never_joins_is_explained_although_its_group_does_not_exist() {
     scenario(async |sim, mut admin| {
         let mut client = sim.connect("client").await;

@@ -56,6 +56,11 @@ impl Case<'_> {
 
     pub(super) fn member_refused(&self) -> Option<Diagnosis> {
         let refusal = self.facts.refused_join?;
+        // The refusal has a finding and an alert of its own, and must not hide a stuck group.
+        let mut stops = self.unassigned().into_iter().chain(self.stalled());
+        if self.facts.members > 0 && stops.any(|it| it.is_problem) {
+            return None;
+        }
         let (at, client) = (Some(refusal.last.mono), refused_client(refusal));
         let evidence = format!("{client} cannot be a member: {}.", refusal.reason);
         let fix = Some(&*refusal.fix).filter(|fix| !fix.is_empty());
