@@ -269,12 +269,11 @@ impl InForce<'_> {
         entry.kind.show(&self.get(entry).0)
     }
 
-    /// The setting that decides whether a missing dead-letter topic is created.
-    pub(super) fn dead_letter_creation(&self) -> Key {
-        match self.get(keys::DEAD_LETTER_AUTO_CREATE.0).1 {
-            ConfigSource::Default => keys::AUTO_CREATE_TOPICS,
-            _ => keys::DEAD_LETTER_AUTO_CREATE,
-        }
+    /// Whether a missing dead-letter topic is created. Its own setting can only allow that: Kafka's
+    /// files have it at `false`, with which earlier releases created the topic.
+    pub(super) fn creates_dead_letter_topics(&self) -> bool {
+        self.number(keys::AUTO_CREATE_TOPICS) != 0
+            || self.number(keys::DEAD_LETTER_AUTO_CREATE) != 0
     }
 
     /// Every config of a topic: name, value, where it comes from; sorted by name.

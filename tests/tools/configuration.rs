@@ -394,6 +394,16 @@ fn a_value_that_releases_ignored_prevents_the_start_only_as_a_flag() {
 }
 
 #[test]
+fn the_prefix_of_dead_letter_topics_stays_without_effect_in_a_file() {
+    let name = "errors.deadletterqueue.topic.name.prefix";
+    let setting = format!("{name}=dlq.");
+    let ignored = format!("without effect here: {name}");
+    check((setting.as_bytes(), "", ""), 0, &[&ignored]);
+    let (flag, applied) = (format!("--config {setting}"), format!("{name}\tdlq."));
+    check((b"", "", &flag), 0, &[&applied]);
+}
+
+#[test]
 fn a_windows_path_as_the_data_directory_gets_a_warning() {
     let expected = ["is a Windows path"];
     for file in [r"log.dirs=C:\kafka\logs", "log.dir=d:/kafka"] {

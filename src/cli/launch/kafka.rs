@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 
 use clap::ArgAction;
 
+use crate::broker::configs::keys::DEAD_LETTER_PREFIX;
 use crate::broker::configs::{broker_names, is_ignorable};
 use crate::cli::new_topics;
 use crate::config::MAX_FETCH_BYTES;
@@ -262,6 +263,8 @@ fn apply(
                 plan.needs_users = Some(origin.to_string());
             }
         }
+        // Releases ignored it here, and it would refuse the names that their workers give.
+        _ if name == DEAD_LETTER_PREFIX.name() => return Ok(false),
         _ if name == "super.users" || logins::is_source(name) => {}
         _ if plan.protocols.strictest.has_sasl && logins::may_name_users(name, value) => {}
         _ if broker_names().any(|known| known == name) => set_setting(name, value, origin, plan)?,

@@ -66,8 +66,7 @@ impl<F: Fs> Coordinator<'_, F> {
         if !self.groups.shares.in_topic(group, topic).is_empty() {
             return invalid("names a topic that the group reads; choose another");
         }
-        let settings = self.store.logs.in_force(None);
-        let creation = settings.dead_letter_creation();
+        let may_create = self.store.logs.in_force(None).creates_dead_letter_topics();
         let first = self.store.logs.partition_key(topic, 0);
         match first.and_then(|key| Some(self.store.logs.log(key)?.config())) {
             Some(config) if config.cleanup.compacts() || config.record_version == Layout::V1 => {
@@ -75,10 +74,9 @@ impl<F: Fs> Coordinator<'_, F> {
                     "names a topic that cannot keep every dead letter; choose one with cleanup.policy=delete and record.version=3",
                 )
             }
-            None if settings.number(creation) == 0 => invalid(&format!(
-                "names no topic, and {} is false; create it first",
-                creation.name()
-            )),
+            None if !may_create => {
+                invalid("names no topic, and auto.create.topics.enable is false; create it first")
+            }
             None if !validate_only && !self.store.is_being_made(topic.as_bytes()) => {
                 self.create_aside(topic.as_bytes(), &TOPIC_CONFIGS, now)
             }

@@ -51,15 +51,27 @@ fn a_rejected_job_waits_while_its_deleted_topic_must_not_be_created() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
     rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
     rig.reply(&Request::Delete(b"dead"));
-    rig.set_cluster_default(AUTO_CREATE, "false");
+    let for_all_topics = keys::AUTO_CREATE_TOPICS.name();
+    let setting = (for_all_topics.into(), "false".into());
+    rig.settings.configs.push(setting);
+    let mut rig = rig.restarted();
     let error = rig.configure_queue(DEAD_LETTER_TOPIC, "other").unwrap_err();
-    assert!(error.message.contains(AUTO_CREATE), "{error}");
+    assert!(error.message.contains(for_all_topics), "{error}");
     rig.reject_next_job();
     let mut rig = rig.restarted();
     rig.later(SECOND);
     assert_eq!(rig.queue().failed, 1);
     rig.set_cluster_default(AUTO_CREATE, "true");
     rig.later(SECOND);
+    assert_eq!(rig.values("dead"), ["job 0"]);
+}
+
+#[test]
+fn kafkas_default_for_the_creation_of_dead_letter_topics_changes_nothing() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 1);
+    rig.set_cluster_default(AUTO_CREATE, "false");
+    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.reject_next_job();
     assert_eq!(rig.values("dead"), ["job 0"]);
 }
 
