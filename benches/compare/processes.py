@@ -3,6 +3,7 @@
 import atexit
 import json
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -52,6 +53,15 @@ def stop(process, seconds=20):
     kill(process)
 
 
+def ends_within(pid, seconds):
+    """Waits without polling, which would take CPU time from what is measured."""
+    descriptor = os.pidfd_open(pid)
+    try:
+        return bool(select.select([descriptor], [], [], seconds)[0])
+    finally:
+        os.close(descriptor)
+
+
 def client(command, raw_path, env=None, seconds=300):
     """Runs a client to its end. Returns what it printed and its processor seconds; keeps both beside the raw results."""
     with open(raw_path, "wb") as raw:
@@ -61,19 +71,11 @@ def client(command, raw_path, env=None, seconds=300):
             command, stdin=subprocess.DEVNULL, stdout=raw, stderr=subprocess.STDOUT, start_new_session=True, env={**os.environ, **(env or {})}
         )
         _started.append(process)
-        timer_end = time.monotonic() + seconds
-        while True:
-            # wait4 gives what this one child used, however many others there are.
-            pid, status, usage = os.wait4(process.pid, os.WNOHANG)
-            if pid:
-                break
-            if time.monotonic() > timer_end:
-                os.killpg(process.pid, signal.SIGKILL)
-                os.wait4(process.pid, 0)
-                process.returncode = -9
-                _started.remove(process)
-                raise RuntimeError(f"{command[0]} did not end in {seconds} s; see {raw_path}")
-            time.sleep(0.002)
+        if not ends_within(process.pid, seconds):
+            kill(process)
+            raise RuntimeError(f"{command[0]} did not end in {seconds} s; see {raw_path}")
+        # wait4 gives what this one child used, however many others there are.
+        _, status, usage = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
         _started.remove(process)
     with open(raw_path, encoding="utf-8", errors="replace") as raw:
