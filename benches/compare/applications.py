@@ -1,4 +1,4 @@
-"""Application and bulk traffic through librdkafka, on mini-broker and on a warm Kafka in turn. README.md has the method."""
+"""Application and bulk traffic, on mini-broker and on a warm Kafka in turn. README.md has the method."""
 
 import argparse
 import contextlib
@@ -42,13 +42,14 @@ WORKLOADS = {
     "table": Workload(6, 1, 1, 100_000, "zstd", 20, "compact"),
 }
 BULK = history.Shape(1, 500, 8_000, 100)
+PERF_TEST_RECORDS = 5_000_000
 REPLAYED = {"16 kB": history.Shape(24, 512, 50, 300), "one record": history.Shape(24, 8_480, 1, 300)}
 ROUND_TRIPS_MS = (("memory", 0), ("memory", 20), ("disk", 20))
 CHECKED_AFTER_SECONDS = 60
 # For so long after a read, mini-broker assumes that its records are still in memory.
 RESIDENT_SECONDS = 1
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
-NAMES = ("start", *WORKLOADS, "busy-disk", "bulk", "replay", *(f"codec-{codec}" for codec in CODECS))
+NAMES = ("start", *WORKLOADS, "busy-disk", "bulk", "perf-test", "replay", *(f"codec-{codec}" for codec in CODECS))
 
 
 @contextlib.contextmanager
@@ -154,6 +155,21 @@ class Subject:
                 result = self.traffic(topic, load, self.seconds)
             return {**result, "p99 of one synced file, ms": statistics.quantiles(syncs, n=100)[-1]}
 
+    def throughput(self, verb: str, client: Callable[[], tuple[Result, float]], least_seconds: int = 0) -> Result:
+        """Runs a client once, and again until its own measurements add up to `least_seconds`."""
+        millions, seconds, client_cpu, cpu = 0.0, 0.0, 0.0, processes.cpu_seconds(self.peer.process.pid)
+        while not millions or seconds < least_seconds:
+            done, used = client()
+            millions += done["records"] / 1e6
+            seconds += done["seconds"]
+            client_cpu += used
+        cpu = processes.cpu_seconds(self.peer.process.pid) - cpu
+        return {
+            f"{verb}, million records/s": millions / seconds,
+            f"{verb}, CPU s per million": cpu / millions,
+            f"{verb}, client's CPU s per million": client_cpu / millions,
+        }
+
     def transfer(self, verb: str, topic: str) -> Result:
         """Repeats a write or read of the bulk records until the run is long enough."""
         command = [self.peer.files["client"], verb, self.peer.address(), topic, "1", "1", str(BULK.end_offset), str(BULK.value_bytes)]
@@ -161,13 +177,12 @@ class Subject:
             # Its two threads slow each other down on separate cores, so the rate would depend on
             # where the scheduler puts them.
             command = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), *command]
-        millions, seconds, cpu = 0.0, 0.0, processes.cpu_seconds(self.peer.process.pid)
-        while seconds < self.seconds:
-            done = processes.last_json(processes.client(command, self.raw)[0])
-            millions += done["records"] / 1e6
-            seconds += done["seconds"]
-        cpu = processes.cpu_seconds(self.peer.process.pid) - cpu
-        return {f"{verb}, million records/s": millions / seconds, f"{verb}, CPU s per million": cpu / millions}
+
+        def client() -> tuple[Result, float]:
+            output, cpu = processes.client(command, self.raw)
+            return processes.last_json(output), cpu
+
+        return self.throughput(verb, client, self.seconds)
 
     @contextlib.contextmanager
     def filled_topic(self, shape: history.Shape) -> Iterator[str]:
@@ -180,6 +195,15 @@ class Subject:
         with self.topic(1) as written, self.filled_topic(BULK) as read:
             meter = jit.Meter(self.peer.process.pid)
             return self.transfer("consume", read) | self.transfer("produce", written) | meter.figures()
+
+    def perf_test(self) -> Result:
+        """Kafka's own tools with their default settings. The consumer reads what the producer wrote."""
+        peer, records = self.peer, PERF_TEST_RECORDS
+        with self.topic(1) as topic:
+            meter = jit.Meter(peer.process.pid)
+            result = self.throughput("produce", lambda: peer.producer_performance(topic, records, BULK.value_bytes, self.raw))
+            result |= self.throughput("consume", lambda: peer.consumer_performance(topic, records, self.raw))
+            return result | meter.figures()
 
     def prepare_replay(self, cleanup: contextlib.ExitStack) -> None:
         for shape, source in [(BULK, "memory"), *itertools.product(REPLAYED.values(), ("memory", "disk"))]:
@@ -219,6 +243,8 @@ class Subject:
                 return self.traffic(topic, Workload(1, 1, 0, 500_000, name.removeprefix("codec-"), 20), 1)
         if name == "replay":
             return self.replay()
+        if name == "perf-test":
+            return self.perf_test()
         return self.bulk() if name == "bulk" else self.busy_disk()
 
 

@@ -171,18 +171,26 @@ class Kafka(Peer):
     def produce(self, client, topic, connections, records, size, durability, raw):
         if client == "librdkafka":
             return self.librdkafka(raw, "produce", self.address(), topic, connections, connections, records, size)
+        return self.producer_performance(topic, records, size, raw, "--command-property", *self.PRODUCER.split())
+
+    def producer_performance(self, topic, records, size, raw, *options):
         tool = ["org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", self.address(), "--topic", topic]
         shape = ["--num-records", str(records), "--record-size", str(size), "--throughput", "-1"]
-        text, cpu = processes.client(self.java("-Xmx512M", *tool, *shape, "--command-property", *self.PRODUCER.split()), raw)
+        text, cpu = processes.client(self.java("-Xmx512M", *tool, *shape, *options), raw)
         sent, rate = re.findall(r"^(\d+) records sent, ([\d.]+) records/sec", text, re.MULTILINE)[-1]
         return {"records": int(sent), "seconds": int(sent) / float(rate)}, cpu
 
     def consume(self, client, topic, connections, records, size, raw):
         if client == "librdkafka":
             return self.librdkafka(raw, "consume", self.address(), topic, connections, connections, records)
+        return self.consumer_performance(topic, records, raw)
+
+    def consumer_performance(self, topic, records, raw):
         tool = ["org.apache.kafka.tools.ConsumerPerformance", "--bootstrap-server", self.address(), "--topic", topic]
         text, cpu = processes.client(self.java("-Xmx512M", *tool, "--num-records", str(records), "--hide-header"), raw)
         fields = [line for line in text.splitlines() if line.count(",") == 9][-1].split(", ")
+        if int(fields[4]) < records:
+            raise RuntimeError(f"ConsumerPerformance timed out after {fields[4]} of {records} records; see {raw}")
         # The last figure leaves the joining of the group out.
         return {"records": int(fields[4]), "seconds": int(fields[4]) / float(fields[9])}, cpu
 
