@@ -172,17 +172,14 @@ class Subject:
 
     def transfer(self, verb: str, topic: str) -> Result:
         """Repeats a write or read of the bulk records until the run is long enough."""
-        command = [self.peer.files["client"], verb, self.peer.address(), topic, "1", "1", str(BULK.end_offset), str(BULK.value_bytes)]
-        if verb == "consume":
-            # Its two threads slow each other down on separate cores, so the rate would depend on
-            # where the scheduler puts them.
-            command = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), *command]
+        arguments = (verb, self.peer.address(), topic, 1, 1, BULK.end_offset, BULK.value_bytes)
+        return self.throughput(verb, lambda: self.peer.librdkafka(self.raw, *arguments), self.seconds)
 
-        def client() -> tuple[Result, float]:
-            output, cpu = processes.client(command, self.raw)
-            return processes.last_json(output), cpu
-
-        return self.throughput(verb, client, self.seconds)
+    def pinned_read(self, topic: str) -> Result:
+        # The consumer's two threads slow each other down on separate cores, so the rate would
+        # depend on where the scheduler puts them.
+        with processes.core_for_clients(self.peer.process.pid):
+            return self.transfer("consume", topic)
 
     @contextlib.contextmanager
     def filled_topic(self, shape: history.Shape) -> Iterator[str]:
@@ -194,7 +191,7 @@ class Subject:
     def bulk(self) -> Result:
         with self.topic(1) as written, self.filled_topic(BULK) as read:
             meter = jit.Meter(self.peer.process.pid)
-            return self.transfer("consume", read) | self.transfer("produce", written) | meter.figures()
+            return self.pinned_read(read) | self.transfer("produce", written) | meter.figures()
 
     def perf_test(self) -> Result:
         """Kafka's own tools with their default settings. The consumer reads what the producer wrote."""
@@ -211,7 +208,7 @@ class Subject:
 
     def replay(self) -> Result:
         meter = jit.Meter(self.peer.process.pid)
-        result = self.transfer("consume", self.old_topics[BULK, "memory"])
+        result = self.pinned_read(self.old_topics[BULK, "memory"])
         rows = [Replay(name, source, ms, self.old_topics[shape, source]) for name, shape in REPLAYED.items() for source, ms in ROUND_TRIPS_MS]
         with socket.create_connection(("127.0.0.1", self.peer.port)) as connection:
             while unfinished := [row for row in rows if row.seconds < self.seconds]:

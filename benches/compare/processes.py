@@ -1,6 +1,7 @@
 """Processes that are measured, and that nothing of them is left behind."""
 
 import atexit
+import contextlib
 import json
 import os
 import select
@@ -83,6 +84,26 @@ def client(command, raw_path, env=None, seconds=300):
     if process.returncode != 0:
         raise RuntimeError(f"{command[0]} ended with {process.returncode}; see {raw_path}\n{text[-2000:]}")
     return text, usage.ru_utime + usage.ru_stime
+
+
+@contextlib.contextmanager
+def core_for_clients(broker_pid):
+    """Pins the clients that this thread starts to the last core, and the broker to the others."""
+    cores = os.sched_getaffinity(0)
+    last = {max(cores)}
+    pin_threads(broker_pid, cores - last or cores)
+    os.sched_setaffinity(0, last)
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, cores)
+        pin_threads(broker_pid, cores)
+
+
+def pin_threads(pid, cores):
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread), cores)
 
 
 def last_json(text):
