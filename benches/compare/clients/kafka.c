@@ -15,7 +15,8 @@
 #include <string.h>
 #include <time.h>
 
-enum { CONNECTIONS_MAX = 64, BATCH = 10000, ERROR_BYTES = 512, WARM_UP_SECONDS = 3 };
+/* BATCH is small, so that the records of one call stay in the CPU's cache. */
+enum { CONNECTIONS_MAX = 64, BATCH = 100, ERROR_BYTES = 512, WARM_UP_SECONDS = 3 };
 
 static const char *broker, *topic_name;
 static long partitions, size;
