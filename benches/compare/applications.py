@@ -83,13 +83,15 @@ class Replay:
     def __init__(self, batches: str, source: str, round_trip_ms: int, topic: str) -> None:
         self.name = f"{batches}, {source}, {round_trip_ms} ms"
         self.shape, self.source, self.round_trip_ms, self.topic = REPLAYED[batches], source, round_trip_ms, topic
-        self.seconds = self.cpu_seconds = self.last_end = 0.0
+        self.seconds = self.paused_seconds = self.cpu_seconds = self.last_end = 0.0
         self.fetches: list[int] = []
 
     def run_pass(self, peer: peers.Kafka, connection: socket.socket) -> None:
         if self.source == "disk":
             history.evict(Path(peer.directory, "data"), self.topic)
-            time.sleep(max(0, self.last_end + RESIDENT_SECONDS - time.monotonic()))
+            pause = max(0, self.last_end + RESIDENT_SECONDS - time.monotonic())
+            time.sleep(pause)
+            self.paused_seconds += pause
         cpu, began = processes.cpu_seconds(peer.process.pid), time.monotonic()
         self.fetches.append(history.replay(connection, self.topic, self.shape, self.round_trip_ms))
         self.last_end = time.monotonic()
@@ -211,7 +213,7 @@ class Subject:
         result = self.pinned_read(self.old_topics[BULK, "memory"])
         rows = [Replay(name, source, ms, self.old_topics[shape, source]) for name, shape in REPLAYED.items() for source, ms in ROUND_TRIPS_MS]
         with socket.create_connection(("127.0.0.1", self.peer.port)) as connection:
-            while unfinished := [row for row in rows if row.seconds < self.seconds]:
+            while unfinished := [row for row in rows if row.seconds + row.paused_seconds < self.seconds]:
                 for row in unfinished:
                     row.run_pass(self.peer, connection)
         for row in rows:
@@ -272,12 +274,15 @@ def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with
             kafka = subjects["Kafka"].peer
             subjects["Kafka, fsync"] = Subject(kafka, peers.FSYNC, arguments.workload_seconds)
             warm_up = jit.WarmUp(kafka.process.pid, arguments.warm_up_seconds)
-        for name in arguments.workloads or NAMES:
+        names = arguments.workloads or NAMES
+        for label, subject in subjects.items():
+            if "replay" in names and takes_part(label, "replay"):
+                subject.prepare_replay(running)
+        records_are_old_at = time.monotonic() + CHECKED_AFTER_SECONDS
+        for name in names:
             labels = [label for label in subjects if takes_part(label, name)]
             if name == "replay":
-                for label in labels:
-                    subjects[label].prepare_replay(running)
-                time.sleep(CHECKED_AFTER_SECONDS)
+                time.sleep(max(0, records_are_old_at - time.monotonic()))
             for label in labels:
                 if subjects[label].peer.needs_jit_warm_up and name != "start":
                     warm_up.repeat(f"{name}: {label}", subjects[label].measure, name)
