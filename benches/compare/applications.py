@@ -257,7 +257,7 @@ def table(results: dict[str, dict[str, list[Result]]], labels: list[str]) -> str
 
 
 def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with_kafka: bool) -> None:
-    """Writes applications.md, and every single run to applications.json."""
+    """Writes applications.md, and every single run to applications.json, after each workload."""
     brokers: dict[str, tuple[peers.Kafka, str]] = {"Kafka": (peers.Kafka(files), peers.NONE)} if with_kafka else {}
     brokers["never"] = (peers.MiniBrokerForKafka(files), peers.NONE)
     brokers["always"] = (peers.MiniBrokerForKafka(files), peers.FSYNC)
@@ -290,11 +290,13 @@ def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with
                 result = steal.quiet_run(f"{name}: {label}", subjects[label].measure, name)
                 results.setdefault(name, {}).setdefault(label, []).append(result)
                 print(f"{name}: {label}: {result}", file=sys.stderr)
-    text = table(results, list(subjects))
-    print(text)
-    for suffix, content in (("md", text), ("json", json.dumps(results))):
-        with open(os.path.join(out, f"applications.{suffix}"), "w", encoding="utf-8") as file:
-            file.write(content)
+            save(out, results, list(subjects))
+    print(f"{files['version']}\n\n{table(results, list(subjects))}")
+
+
+def save(out: str, results: dict[str, dict[str, list[Result]]], labels: list[str]) -> None:
+    for suffix, content in (("md", table(results, labels)), ("json", json.dumps(results))):
+        Path(out, f"applications.{suffix}").write_text(content, encoding="utf-8")
 
 
 def takes_part(label: str, name: str) -> bool:
