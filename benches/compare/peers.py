@@ -187,7 +187,9 @@ class Kafka(Peer):
 
     def consumer_performance(self, topic, records, raw):
         tool = ["org.apache.kafka.tools.ConsumerPerformance", "--bootstrap-server", self.address(), "--topic", topic]
-        text, cpu = processes.client(self.java("-Xmx512M", *tool, "--num-records", str(records), "--hide-header"), raw)
+        # A new Kafka can take longer than the default of 10 s to create its offsets topic.
+        options = ["--num-records", str(records), "--timeout", "60000", "--hide-header"]
+        text, cpu = processes.client(self.java("-Xmx512M", *tool, *options), raw)
         fields = [line for line in text.splitlines() if line.count(",") == 9][-1].split(", ")
         if int(fields[4]) < records:
             raise RuntimeError(f"ConsumerPerformance timed out after {fields[4]} of {records} records; see {raw}")
