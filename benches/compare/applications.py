@@ -287,7 +287,7 @@ def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with
                 if subjects[label].peer.needs_jit_warm_up and name != "start":
                     warm_up.repeat(f"{name}: {label}", subjects[label].measure, name)
             for label in labels * arguments.repeats:
-                result = steal.quiet_run(f"{name}: {label}", subjects[label].measure, name)
+                result = steal.quiet_run(f"{name}: {label}", subjects[label].measure, name, attempts=arguments.attempts)
                 results.setdefault(name, {}).setdefault(label, []).append(result)
                 print(f"{name}: {label}: {result}", file=sys.stderr)
             save(out, results, list(subjects))

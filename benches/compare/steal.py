@@ -16,10 +16,10 @@ def ticks() -> tuple[int, int]:
     return counters[-1], sum(counters)
 
 
-def quiet_run(name: str, load: Callable[..., dict[str, float]], *arguments: object) -> dict[str, float]:
+def quiet_run(name: str, load: Callable[..., dict[str, float]], *arguments: object, attempts: int = ATTEMPTS) -> dict[str, float]:
     """Repeats a load while the host disturbs it. Returns the run with the least steal time."""
     runs = []
-    for attempt in range(1, ATTEMPTS + 1):
+    for attempt in range(1, attempts + 1):
         stolen_before, total_before = ticks()
         result = load(*arguments)
         stolen, total = ticks()
@@ -27,5 +27,5 @@ def quiet_run(name: str, load: Callable[..., dict[str, float]], *arguments: obje
         runs.append({**result, FIGURE: percent})
         if percent <= QUIET_PERCENT:
             break
-        print(f"{name}: the host took {percent:.1f}% of the CPU time in attempt {attempt} of {ATTEMPTS}", file=sys.stderr)
+        print(f"{name}: the host took {percent:.1f}% of the CPU time in attempt {attempt} of {attempts}", file=sys.stderr)
     return min(runs, key=lambda run: run[FIGURE])
