@@ -18,7 +18,8 @@ import org.apache.kafka.common.message.JoinGroupRequestData.*;
 import org.apache.kafka.common.message.JoinGroupResponseData.JoinGroupResponseMember;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.serialization.*;
-import org.apache.kafka.common.utils.*;
+import org.apache.kafka.common.utils.Time;
+import org.apache.kafka.common.utils.internals.LogContext;
 
 public class ExternalRegistry {
     static final String TOPIC = "_schemas";
