@@ -362,6 +362,25 @@ KNOWN = {
         Known(rf"{SHARE_OFFSETS}\S+LeaderEpoch: 1 / 0", earlier="restart"),
         Known(rf"{SHARE_OFFSETS}\S+StartOffset: \d+ / \d+", cause=rf"{SHARE_REQUEST}.*AcknowledgeTypes=\[[013]|{TRIMMED}", numbers=operator.lt),
     ],
+    "Partition without a start offset in a topic that a share group reads": [
+        Known(
+            rf"{SHARE_OFFSETS}\.Partitions\[(?P<partition>\d)\]: NONE / absent",
+            r"^ShareGroupHeartbeat . GroupId='%(group)s' .*NONE$",
+            r"AlterShareGroupOffsets . GroupId='%(group)s' .*'%(topic)s' Partitions=\[(?![^]]*PartitionIndex=%(partition)s\b).*-> (NONE|UNKNOWN_TOPIC_OR_PARTITION)$",
+        ),
+        Known(
+            rf"{SHARE_OFFSETS}(\.Partitions\[[1-9]\]: NONE|: present) / absent",
+            r"^ShareGroupHeartbeat . GroupId='%(group)s' .*NONE$",
+            r"CreatePartitions .*'%(topic)s'.*NONE$",
+        ),
+    ],
+    "Deleted topic that is still in a share session": [
+        Known(
+            rf"{SHARE_PARTITION}\.ErrorCode: UNKNOWN_TOPIC_OR_PARTITION / UNKNOWN_TOPIC_ID",
+            r"^ShareFetch",
+            r"ShareFetch .*<%(topic)s>[\s\S]*^DeleteTopics .*['<]%(topic)s['>]",
+        ),
+    ],
     "Acknowledgement of records that were never fetched": [
         Known(r"Share(Fetch|Acknowledge)\S+: UNKNOWN_TOPIC_OR_PARTITION / INVALID_RECORD_STATE", r"GroupId='(simple|missing)'"),
         Known(rf"{SHARE_PARTITION}\.\w*ErrorCode: UNKNOWN_TOPIC_OR_PARTITION / (INVALID_RECORD_STATE|NONE)", r"AcknowledgeTypes", NOT_FETCHED),
