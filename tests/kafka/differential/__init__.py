@@ -20,6 +20,8 @@ from .known import KNOWN
 from .members import ClassicGroup, ConsumerGroup
 from .side import Side
 
+# A member is silent while other episodes run, and after a restart the two brokers start its timeout at different moments. So it must never expire.
+SESSION_TIMEOUT_MS = 1_800_000
 KAFKA_SETTINGS = {
     **security.KAFKA_SETTINGS,
     "node.id": 0,
@@ -33,6 +35,8 @@ KAFKA_SETTINGS = {
     "offsets.retention.check.interval.ms": 86_400_000,
     "share.coordinator.append.linger.ms": 0,
     "group.consumer.assignment.interval.ms": 0,
+    "group.consumer.max.session.timeout.ms": SESSION_TIMEOUT_MS,
+    "group.consumer.session.timeout.ms": SESSION_TIMEOUT_MS,
     "group.coordinator.append.linger.ms": 0,
     "group.share.assignment.interval.ms": 0,
     "share.coordinator.state.topic.min.isr": 1,
@@ -64,6 +68,7 @@ def run():
     undocumented = [row for row in KNOWN if f"\n| {row} |" not in page]
     assert not undocumented, f"kafka-differences.md and wire-differences.md lack the rows {undocumented}"
     flags = ["--config", "group.initial.rebalance.delay.ms=0"]  # As in cluster.py.
+    flags += ["--config", f"group.consumer.session.timeout.ms={SESSION_TIMEOUT_MS}"]
     ours, protected, sasl_address = broker.Broker(flags), broker.Broker(flags), f"127.0.0.1:{programs.free_port()}"
     failed, endings = [], collections.Counter()
     with tempfile.TemporaryDirectory() as directory, quiet_kafka(directory, sasl_address) as kafka, ours, protected:

@@ -294,6 +294,7 @@ KNOWN = {
     "Descriptions of settings": [
         Known(r"DescribeConfigs.*\.Documentation: .* / None"),
         Known(r"DescribeConfigs.*\.Synonyms\[\S+ 5\]: (absent / present|present / absent)"),
+        Known(rf"{GROUP_SETTING}\[(?P<name>consumer\.session\.timeout\.ms)\]\.Synonyms\[((?P=name) 4\]: absent / present|group\.(?P=name) 4\]: present / absent)"),
         Known(r".*\.Configs\[record\.version\]: absent / present"),
         Known(rf"{BROKER_SETTING}\[log\.(flush\.interval|retention|roll|roll\.jitter)\.ms\]\.Value: None / \d+"),
     ],
