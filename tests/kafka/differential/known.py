@@ -400,6 +400,15 @@ KNOWN = {
     "Share request with nothing to do": [
         Known(r"ShareAcknowledge\.Responses\[\w+\]: absent / present", r"AcknowledgementBatches=\[\]"),
     ],
+    "Restart during a rebalance of a consumer group": [
+        # The member has changed its subscription, and has not confirmed the revocation.
+        Known(
+            r"then ConsumerGroupDescribe\.Groups\[(?P<group>\w+)\]\S+\.TargetAssignment\.TopicPartitions\[(?P<topic>\w+)\]: present / absent",
+            r"^restart",
+            r"ConsumerGroupHeartbeat . GroupId='%(group)s' .*'%(topic)s'.* TopicPartitions=None -> NONE$"
+            r"(?![\s\S]*^ConsumerGroupHeartbeat . GroupId='%(group)s' .* TopicPartitions=\[\] -> NONE$)",
+        ),
+    ],
     "Restart during a classic rebalance": [
         Known(r"then DescribeGroups\.Groups\[(?P<group>\w+)\].*", r"^restart", earlier=r"JoinGroup . GroupId='%(group)s' .*(NONE|REQUIRED)$(?![\s\S]*^SyncGroup . GroupId='%(group)s' .*NONE$)"),
     ],
