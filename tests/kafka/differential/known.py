@@ -363,7 +363,7 @@ KNOWN = {
         Known(rf"{SHARE_OFFSETS}\S+LeaderEpoch: 1 / 0", earlier="restart"),
         Known(rf"{SHARE_OFFSETS}\S+StartOffset: \d+ / \d+", cause=rf"{SHARE_REQUEST}.*AcknowledgeTypes=\[[013]|{TRIMMED}", numbers=operator.lt),
     ],
-    "Partition without a start offset in a topic that a share group reads": [
+    "Share group's new partition": [
         Known(
             rf"{SHARE_OFFSETS}\.Partitions\[(?P<partition>\d)\]: NONE / absent",
             r"^ShareGroupHeartbeat . GroupId='%(group)s' .*NONE$",
@@ -375,7 +375,7 @@ KNOWN = {
             r"CreatePartitions .*'%(topic)s'.*NONE$",
         ),
     ],
-    "Deleted topic that is still in a share session": [
+    "Deleted topic in a share session": [
         Known(
             rf"{SHARE_PARTITION}\.ErrorCode: UNKNOWN_TOPIC_OR_PARTITION / UNKNOWN_TOPIC_ID",
             r"^ShareFetch",
@@ -400,7 +400,7 @@ KNOWN = {
     "Share request with nothing to do": [
         Known(r"ShareAcknowledge\.Responses\[\w+\]: absent / present", r"AcknowledgementBatches=\[\]"),
     ],
-    "Restart during a rebalance of a consumer group": [
+    "Restart during a reconciliation": [
         # The member has changed its subscription, and has not confirmed the revocation.
         Known(
             r"then ConsumerGroupDescribe\.Groups\[(?P<group>\w+)\]\S+\.TargetAssignment\.TopicPartitions\[(?P<topic>\w+)\]: present / absent",
