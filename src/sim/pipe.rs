@@ -85,6 +85,8 @@ impl Pipe {
             let is_new = !std::mem::replace(&mut self.is_reset_notified, true);
             return is_new.then_some(Readiness {
                 error: true,
+                // A blocked write must be tried again, so that it can fail.
+                writable: true,
                 ..Readiness::default()
             });
         }
