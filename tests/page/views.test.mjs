@@ -183,6 +183,11 @@ test('on the front page, an unusual finding and a note show only their text unti
   const entry = (severity, group) => ({ cause: 'no_members', severity, group, text: EVIL, advice: `Start ${group}.` });
   const json = { summary: '2 findings.', findings: [entry('notice', 'billing'), entry('notice', 'mail')], notes: [entry('note', 'job')] };
   await page.route('**/api/explain*', (route) => route.fulfill({ json }));
+  // These figures decide how many lines the caption above the findings takes.
+  const info = await (await fetch(`http://127.0.0.1:${broker.port}/api/broker?history=9`)).json();
+  info.uptime_ms = 5000;
+  Object.assign(info.stats, { disk_free_bytes: 2 ** 33, connections: 6 });
+  await page.route('**/api/broker*', (route) => route.fulfill({ json: info }));
   await page.setViewportSize({ width: 360, height: 640 });
   await open();
   await findingsLoaded();
