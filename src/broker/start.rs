@@ -11,7 +11,6 @@ use crate::broker::configs::{Config, Defaults, Overrides};
 use crate::broker::coordinator::suspension::Suspension;
 use crate::broker::groups::Groups;
 use crate::broker::groups::classic::Classic;
-#[cfg(feature = "cli")]
 use crate::broker::logs::Logs;
 use crate::broker::logs::partition::{Partition, Partitions};
 use crate::broker::logs::registry::Topics;
