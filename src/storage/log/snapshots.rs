@@ -39,7 +39,6 @@ pub(super) struct Snapshot {
 
 /// What of the producers is on its way to the disk.
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(in crate::storage) struct Snapshots {
     /// The size of the batches since the last snapshot was taken; at least 1 after any change.
     pub(in crate::storage) bytes_since_snapshot: u64,
@@ -57,8 +56,6 @@ pub(in crate::storage) struct Snapshots {
     writing: Option<(i64, Task<Result<(), Error>>)>,
     /// The offset of the snapshot on disk.
     pub(in crate::storage) stored: i64,
-    /// Whether the last write failed.
-    has_failed: bool,
     /// The `.txnindex` files are complete below this offset.
     pub(in crate::storage) indexed: i64,
 }
@@ -129,7 +126,6 @@ impl Snapshots {
 
     /// The old file stays where a write fails: a start reads more of the log then.
     pub(super) fn note_written(&mut self, end: i64, written: &Result<(), Error>) {
-        self.has_failed = written.is_err();
         match written {
             Ok(()) => (self.stored, self.indexed) = (end, end),
             Err(error) => {
@@ -183,15 +179,19 @@ impl<F: Fs> Log<F> {
         }
         // Poll once: the write can fail between two polls.
         let is_idle = !self.snapshots.is_writing() && self.snapshots.taken.is_empty();
-        self.snapshots.stored >= below
-            || is_idle && (!self.snapshots.has_failed || self.retry_snapshot(below))
+        self.snapshots.stored >= below || is_idle && self.write_missing_snapshot(below)
     }
 
-    /// Repeats a failed write for retention, and returns whether the segments below `below` may be deleted. On a full disk it makes room first. It
-    /// blocks, so that no append can take that room.
-    fn retry_snapshot(&mut self, below: i64) -> bool {
+    /// Writes a snapshot that failed or was never taken, and returns whether the segments below
+    /// `below` may be deleted. On a full disk it makes room first. It blocks, so that no append can
+    /// take that room.
+    fn write_missing_snapshot(&mut self, below: i64) -> bool {
         if self.producers.is_empty() {
             return true;
+        }
+        if self.in_doubt().is_some() {
+            // A full disk would stop all producers, which is worse than a repeated batch.
+            return self.context.is_space_short.get();
         }
         if !self.segments.active.buffer.is_empty() || self.sync_written().is_err() {
             return false;

@@ -5,6 +5,7 @@
 mod lost_state;
 mod markers;
 mod readers;
+mod retries;
 mod scenarios;
 
 use std::cell::RefCell;

@@ -15,7 +15,7 @@
 //!
 //! **Written.** Another thread writes a queued snapshot once the log is durable up to its offset,
 //! so that a crash cannot leave a snapshot that is ahead of the log. Two callers bypass the queue,
-//! and write on their own thread: a clean shutdown, and retention after a failed write.
+//! and write on their own thread: a clean shutdown, and retention if it lacks a snapshot.
 //!
 //! **Withheld.** There are two cases:
 //!
@@ -25,8 +25,9 @@
 //!   none is taken or written. A snapshot does not record the doubt, so the next startup must
 //!   replay the damage to find it again.
 //!
-//! Before it deletes a segment, retention waits for any queued or failed snapshot, unless the file
-//! covers that segment already. It does not wait for one that was never taken.
+//! **Needed.** If a log knows producers, retention deletes only segments that the file covers. It
+//! waits for a queued snapshot, and otherwise writes one. While a transaction is in doubt it cannot,
+//! so it keeps those segments unless the disk or the total limit is nearly full.
 //!
 //! # Files
 //!

@@ -63,7 +63,7 @@ impl<F: Fs> ProducerState<'_, F> {
     /// ones. The whole log must be durable.
     ///
     /// With a transaction in doubt, it writes nothing and returns `Ok`. Only shutdown meets that
-    /// case. Retention calls this to retry a failed write, but a log in doubt never tries one.
+    /// case, because retention checks for it first.
     pub(in crate::storage::log) fn write_snapshot_now(&mut self) -> Result<(), Error> {
         if self.has_txn_in_doubt() {
             return Ok(());

@@ -80,8 +80,8 @@ fn mark_stale_if_changed<F: Fs>(log: &mut Log<F>) {
     log.snapshots.is_file_stale = log.snapshots.has_changed() && log.producer_count() > 0;
 }
 
-/// Takes a snapshot at once if a sealed segment was replayed. Retention waits for a queued snapshot
-/// but not for a stale file, so it could otherwise delete the only record of a producer.
+/// Takes a snapshot at once if a sealed segment was replayed. Before retention could delete that
+/// segment, it would otherwise have to write one on the event loop.
 fn snapshot_replayed_segments<F: Fs>(log: &mut Log<F>, replay_from: i64) {
     let has_replayed_sealed = replay_from < log.segments.active.base;
     if has_replayed_sealed && log.marks.is_durable() && log.health.may_change_files() {
