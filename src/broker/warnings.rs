@@ -62,6 +62,7 @@ impl<F: Fs> Broker<F> {
                 "schema_global_context",
                 self.store.stats.schema_global_warning.clone(),
             ),
+            ("segments_overlap", logs.overlap_warning()),
             ("started_empty", logs.empty_start_warning(now)),
             ("volume_unused", self.store.stats.volume_warning.clone()),
         ]

@@ -105,7 +105,7 @@ impl Concern {
 
     pub(in crate::broker) fn of_warning(kind: &str, message: &str) -> Self {
         let rank = match kind {
-            "offsets_damaged" | "records_cut" => Rank::PastHarm,
+            "offsets_damaged" | "records_cut" | "segments_overlap" => Rank::PastHarm,
             "disk_space" | "limits" => Rank::Problem,
             _ => Rank::Notice,
         };

@@ -136,6 +136,12 @@ impl<F: Fs> Logs<F> {
         self.context.checkpoints.probe()
     }
 
+    /// Names the first partition that has segments from different copies of the data directory.
+    pub(in crate::broker) fn overlap_warning(&self) -> Option<String> {
+        let mut partitions = self.partitions.iter();
+        partitions.find_map(|partition| partition.log.overlap_warning())
+    }
+
     /// What SYNC answers.
     pub(in crate::broker) fn sync_result(&self) -> Result<(), RequestError> {
         if let Some(error) = &self.durability.failed {

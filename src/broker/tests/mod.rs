@@ -48,6 +48,7 @@ mod making;
 mod markers;
 mod members;
 mod omitted_settings;
+mod overlaps;
 mod owner;
 mod preview;
 mod producers;

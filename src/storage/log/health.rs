@@ -11,6 +11,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::cell::RefCell;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -86,6 +87,8 @@ pub(in crate::storage) struct Health {
     pub(in crate::storage) is_damaged: bool,
     /// Segments that may lack an index file. The next retention pass rebuilds it.
     pub(in crate::storage) unindexed: BTreeSet<i64>,
+    /// The base offsets of each pair of segments that were found to overlap (`read/overlaps.rs`).
+    pub(in crate::storage) overlaps: RefCell<Vec<(i64, i64)>>,
     /// What keeps the log from being compacted.
     pub(in crate::storage) obstacle: Option<Obstacle>,
     /// Damage that the broker's log names already, by segment and position: the first offset lost, and the one behind the last.

@@ -16,7 +16,7 @@
 //! | decoding records | `records.rs`, `limits.rs`, `committed.rs` |
 //! | finding the offset for a timestamp | `times.rs` |
 //! | loading and verifying in the background | `prefetch.rs`, `scrub.rs` |
-//! | describing a log to an operator | `explain.rs`, `overview.rs` |
+//! | describing a log to an operator | `explain.rs`, `overview.rs`, `overlaps.rs` |
 
 #![forbid(unsafe_code)]
 
@@ -29,6 +29,7 @@ pub(super) mod fetch;
 pub(super) mod limits;
 mod lookup;
 mod open;
+mod overlaps;
 mod overview;
 pub(super) mod prefetch;
 pub(super) mod range;

@@ -108,6 +108,9 @@ impl<F: Fs> Log<F> {
             let checksum = self.segments.append_times().index_checksum(base);
             let files = SealedFiles::open(&self.context.fs, &self.segment_spec(base), checksum)?;
             self.segments.trust_time_index(base, &files);
+            if files.overlaps {
+                self.report_overlap(base);
+            }
             Ok(files)
         };
         // `with_descriptors` closes idle files and retries if no descriptor is free.

@@ -94,6 +94,8 @@ pub(crate) struct SegmentCheck {
     last_error: Option<io::Error>,
     /// The damage that has not been reported to the log yet.
     findings: Vec<Finding>,
+    /// Whether the segment ends with batches whose offsets belong to the next one.
+    overlaps: bool,
 }
 
 impl SegmentCheck {
@@ -127,6 +129,7 @@ impl SegmentCheck {
             failures: 0,
             last_error: None,
             findings: Vec::new(),
+            overlaps: false,
         })
     }
 
@@ -190,6 +193,9 @@ impl SegmentCheck {
             let lost = self.next_offset()..self.offsets.end;
             self.findings.push(Finding { position, lost });
             self.is_done = true;
+        }
+        if self.overlaps {
+            log.report_overlap(base);
         }
         let log_start = log.log_start_offset();
         for Finding { position, lost } in self.findings.drain(..) {
@@ -302,14 +308,18 @@ impl SegmentCheck {
                         });
                     }
                 }
-                Step::Damage(bad) if bad.offset < bad.next_offset => {
-                    self.findings.push(Finding {
-                        position: bad.position,
-                        lost: bad.offset..bad.next_offset,
-                    });
+                Step::Damage(bad) => {
+                    // Stray bytes between batches have cost no record.
+                    if bad.offset < bad.next_offset {
+                        self.findings.push(Finding {
+                            position: bad.position,
+                            lost: bad.offset..bad.next_offset,
+                        });
+                    }
+                    let (bounds, index) = (walk.bounds(), &self.index_entries);
+                    self.overlaps = bad.next_position == self.size
+                        && bounds.reaches_next_segment(window, index, bad.start())?;
                 }
-                // Stray bytes between batches have cost no record.
-                Step::Damage(_) => {}
                 Step::End => {
                     // `expected` is the offset at which a further batch would begin.
                     let missing = walk.expected()..self.offsets.end;

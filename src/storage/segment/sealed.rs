@@ -37,6 +37,8 @@ pub(in crate::storage) struct SealedFiles<F: Fs> {
     pub(in crate::storage) index: OffsetIndex<F>,
     pub(in crate::storage) time: TimeIndex<F>,
     pub(in crate::storage) layout: Layout,
+    /// Whether it ends with batches whose offsets belong to the next segment.
+    pub(in crate::storage) overlaps: bool,
 }
 
 impl<F: Fs> SealedFiles<F> {
@@ -51,14 +53,29 @@ impl<F: Fs> SealedFiles<F> {
         {
             return Ok(files);
         }
-        Self::rebuild(fs, spec).or_else(|error| {
+        let mut files = Self::rebuild(fs, spec).or_else(|error| {
             let path = segment_file(spec.dir, spec.base, "log");
             log::error!(
                 "indexes of {} cannot be rebuilt, lookups scan: {error}",
                 path.display()
             );
             Self::without_indexes(fs, spec)
-        })
+        })?;
+        files.overlaps = files.find_overlap(spec).unwrap_or(false);
+        Ok(files)
+    }
+
+    /// Reads the end of a segment whose indexes have failed the check that would have done so.
+    fn find_overlap(&self, spec: &SegmentSpec<'_>) -> io::Result<bool> {
+        let bounds = Bounds {
+            base: spec.base,
+            upper: spec.upper,
+            layout: self.layout,
+        };
+        let mut window = Window::new(&*self.log, spec.size, CHECK_CHUNK_BYTES, Vec::new());
+        let mut walk = Walk::before(bounds, &mut window, &self.index, spec.upper)?;
+        while walk.next_header_only(&mut window)?.is_some() {}
+        bounds.reaches_next_segment(&mut window, &self.index, walk.boundary())
     }
 
     fn without_indexes(fs: &F, spec: &SegmentSpec<'_>) -> io::Result<Self> {
@@ -68,6 +85,7 @@ impl<F: Fs> SealedFiles<F> {
             index: SparseIndex::empty(),
             time: SparseIndex::empty(),
             layout: Layout::V2,
+            overlaps: false,
         };
         files.with_layout(spec)
     }
@@ -110,6 +128,7 @@ impl<F: Fs> SealedFiles<F> {
             index,
             time,
             layout: Layout::V2,
+            overlaps: false,
         };
         Ok((files, is_index_odd || is_time_odd))
     }
@@ -135,8 +154,9 @@ impl<F: Fs> SealedFiles<F> {
         Ok(passes.then_some(files))
     }
 
-    fn passes(&self, bounds: Bounds, size: u64) -> io::Result<bool> {
-        let mut window = Window::new(&*self.log, size, CHECK_CHUNK_BYTES, Vec::new());
+    fn passes(&mut self, bounds: Bounds, size: u64) -> io::Result<bool> {
+        let log = Rc::clone(&self.log);
+        let mut window = Window::new(&*log, size, CHECK_CHUNK_BYTES, Vec::new());
         let Some(last) = self.index.last() else {
             return Ok(false);
         };
@@ -149,8 +169,9 @@ impl<F: Fs> SealedFiles<F> {
     }
 
     /// Checks the time index against the log: its last row is the record it names, and nothing from the last offset row on is later than it.
+    /// That reads the end of the segment, so it also sets `overlaps`.
     fn time_passes(
-        &self,
+        &mut self,
         bounds: &Bounds,
         last_row: OffsetRow,
         window: &mut Window<'_>,
@@ -185,6 +206,10 @@ impl<F: Fs> SealedFiles<F> {
                 if !is_tail && relative >= i64::from(last.relative) {
                     break;
                 }
+            }
+            if is_tail {
+                let overlaps = bounds.reaches_next_segment(window, &self.index, walk.boundary());
+                self.overlaps = overlaps.unwrap_or(false);
             }
         }
         Ok(is_named)

@@ -102,7 +102,7 @@ impl SegmentPlan {
                     // Only the end of a segment can overlap the next one. Bytes that an intact
                     // batch follows are a stray write, whatever offsets they have.
                     if bad.next_position == window.limit() && self.upper < NO_NEXT_SEGMENT {
-                        self.overlaps = reaches_next_segment(window, index, bounds, &bad)?;
+                        self.overlaps = bounds.reaches_next_segment(window, index, bad.start())?;
                     }
                     self.damaged.push(bad);
                 }
@@ -127,39 +127,6 @@ impl SegmentPlan {
             upper: self.upper,
             size: self.size,
             interval: INTERVAL_BYTES,
-        }
-    }
-}
-
-/// Whether the damaged range `bad` holds batches that were rejected only because their offsets
-/// belong to the next segment. To find out, it walks the range again without an upper bound.
-fn reaches_next_segment(
-    window: &mut Window<'_>,
-    index: &dyn OffsetRows,
-    bounds: Bounds,
-    bad: &Stretch,
-) -> io::Result<bool> {
-    let unbounded = Bounds::open_ended(bounds.base, bounds.layout);
-    let mut walk = Walk::new(unbounded, bad.position, bad.offset);
-    let mut follows_intact = true;
-    loop {
-        let expected = walk.expected();
-        match walk.step(window, index)? {
-            Step::Entry { head, .. } => {
-                let is_offset_credible = match bounds.layout {
-                    // In these formats no checksum covers the offset, so damage may have raised it.
-                    // It is believed only if it directly continues the offsets of an intact batch.
-                    Layout::V1 | Layout::V3 => follows_intact && head.first_offset == expected,
-                    // Here the checksum covers the offset.
-                    Layout::V2 => true,
-                };
-                if is_offset_credible && head.first_offset >= bounds.upper {
-                    return Ok(true);
-                }
-                follows_intact = true;
-            }
-            Step::Damage(_) => follows_intact = false,
-            Step::End => return Ok(false),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! - `bounds.rs` decides whether one batch is intact, by its header, neighbors and checksum.
 //! - This file steps from batch to batch.
 //! - `resync.rs` finds the next intact batch after damage.
+//! - `overlap.rs` tells damage from batches that have the next segment's offsets.
 //!
 //! A *batch* is a Kafka batch in record format 3 (`Layout::V3`), or a single record in formats 1
 //! and 2. Names such as [`Step::Entry`] and [`EntryHead`] call it an entry. A [`Window`] reads the
@@ -24,6 +25,7 @@
 #![forbid(unsafe_code)]
 
 mod bounds;
+mod overlap;
 mod resync;
 
 use std::io;
@@ -67,6 +69,16 @@ pub struct Stretch {
     pub next_position: u64,
     /// What is wrong with the bytes at `position`.
     pub error: DecodeError,
+}
+
+impl Stretch {
+    /// The end of what precedes it.
+    pub(in crate::storage) fn start(&self) -> Boundary {
+        Boundary {
+            position: self.position,
+            offset: self.offset,
+        }
+    }
 }
 
 /// A place in a segment at which a batch begins or ends.
@@ -144,6 +156,10 @@ impl Walk {
 
     pub(in crate::storage) fn layout(&self) -> Layout {
         self.bounds.layout
+    }
+
+    pub(in crate::storage) fn bounds(&self) -> Bounds {
+        self.bounds
     }
 
     /// Where the next step begins.
