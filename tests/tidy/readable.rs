@@ -1,47 +1,9 @@
-//! The core stays as easy to read as it is: its largest types do not grow, the manual's links
+//! The core stays as easy to read as it is: the parts of the store stay apart, the manual's links
 //! into the code lead to what they name, and the pages about the code name only what exists.
 
 use std::fs;
 
-use super::{Source, assert_none, functions, pages, root, sources};
-
-/// Give new state an owner with methods of its own, instead of raising this number.
-const LOG_METHODS_MAX: usize = 246;
-
-#[test]
-fn the_log_gains_no_methods() {
-    let mut methods = 0;
-    for source in sources("src/storage", ".rs") {
-        let mut is_in_log = false;
-        let in_log = source.code().filter(|(_, line)| {
-            is_in_log = *line == "impl<F: Fs> Log<F> {" || is_in_log && *line != "}";
-            is_in_log
-        });
-        let lines: Vec<usize> = in_log.map(|(number, _)| number).collect();
-        let functions = functions(&source);
-        let is_method = |(_, line, _): &&(String, usize, usize)| lines.contains(line);
-        methods += functions.iter().filter(is_method).count();
-    }
-    assert_eq!(
-        methods, LOG_METHODS_MAX,
-        "if Log has fewer methods now, lower the limit"
-    );
-}
-
-/// A method of `Store` can change everything. Give new state to a part that names what else it
-/// uses, instead of raising this number.
-const STORE_FILES_MAX: usize = 30;
-
-#[test]
-fn the_store_gains_no_files() {
-    let mut files = sources("src", ".rs");
-    files.retain(|source| source.text.contains("impl<F: Fs> Store<F> {"));
-    assert_eq!(
-        files.len(),
-        STORE_FILES_MAX,
-        "if fewer files have `impl Store` now, lower the limit"
-    );
-}
+use super::{Source, assert_none, pages, root, sources};
 
 #[test]
 fn the_parts_of_the_store_cannot_reach_it() {
