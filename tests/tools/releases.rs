@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -389,6 +390,31 @@ fn a_setting_that_was_omitted_before_the_upgrade_still_keeps_its_records() {
     assert_eq!(values(&mut server.client(), "READ history 0"), ["old"]);
     let log = server.log();
     assert!(log.contains("omits `--config retention.ms=-1`"), "{log}");
+}
+
+#[test]
+fn ignorable_settings_a_groups_limit_and_a_failed_backup_survive_the_upgrade() {
+    let dir = fixture("0.10.0/settings");
+    let flags = [
+        "--config=retention.ms=-1",
+        "--config=offsets.retention.minutes=2000000000",
+    ];
+    let server = Server::start(&dir.data, &flags);
+    assert_eq!(values(&mut server.client(), "READ orders 0"), ["shoes"]);
+    for (entity, setting) in [
+        ("topics --entity-name orders", "remote.copy.lag.ms=5000"),
+        ("groups --entity-name billing", "max.record.wait.ms=90000"),
+        ("brokers --entity-default", "topic.name.prefix=dead."),
+    ] {
+        let address = server.address;
+        let args = format!("--bootstrap-server {address} --describe --entity-type {entity}");
+        let mut script = Command::new(BINARY);
+        let output = script.arg0("kafka-configs").args(args.split(' ')).output();
+        let described = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert!(described.contains(setting), "{entity}: {described}");
+    }
+    let warnings = values(&mut server.client(), "WARNINGS").concat();
+    assert!(warnings.contains("file/series failed"), "{warnings}");
 }
 
 #[test]
