@@ -55,42 +55,42 @@ impl<F: Fs> Log<F> {
         if self.context.fsync == FsyncPolicy::Always {
             // The sealed segment is durable. The files that describe it can follow at once.
             self.write_append_times_if_due();
-            write_recovery_point_if_due(self);
+            self.write_recovery_point_if_due();
         } else {
-            limit_unsynced_segments(self);
+            self.limit_unsynced_segments();
         }
     }
-}
 
-/// Writes the checkpoint file that has the recovery points of all logs, unless it is large compared
-/// with the sealed segment. The file may lag behind, so a failure is only logged.
-fn write_recovery_point_if_due<F: Fs>(log: &Log<F>) {
-    if log.context.defers_syncs() {
-        // Startup has yet to sync the opened logs, so their points may be ahead of the disk.
-        return;
+    /// Writes the checkpoint file that has the recovery points of all logs, unless it is large compared
+    /// with the sealed segment. The file may lag behind, so a failure is only logged.
+    fn write_recovery_point_if_due(&self) {
+        if self.context.defers_syncs() {
+            // Startup has yet to sync the opened logs, so their points may be ahead of the disk.
+            return;
+        }
+        if self.config.has_automatic_segments {
+            // These leave the file to the broker's next periodic checkpoint.
+            return;
+        }
+        let sealed_bytes = self.segments.last_sealed_bytes();
+        let checkpoints = &self.context.checkpoints;
+        if let Err(error) = checkpoints.write_recovery_point_if_due(sealed_bytes) {
+            log::warn!("{error}");
+        }
     }
-    if log.config.has_automatic_segments {
-        // These leave the file to the broker's next periodic checkpoint.
-        return;
-    }
-    let sealed_bytes = log.segments.last_sealed_bytes();
-    let checkpoints = &log.context.checkpoints;
-    if let Err(error) = checkpoints.write_recovery_point_if_due(sealed_bytes) {
-        log::warn!("{error}");
-    }
-}
 
-/// Syncs the oldest sealed segment on the calling thread, if too many wait for a background sync.
-fn limit_unsynced_segments<F: Fs>(log: &mut Log<F>) {
-    let unsynced_max = if log.config.has_automatic_segments {
-        UNSYNCED_AUTOMATIC_SEGMENTS_MAX
-    } else {
-        UNSYNCED_SEGMENTS_MAX
-    };
-    if log.unsynced.segments.len() > unsynced_max {
-        let synced = log.sync_oldest();
-        if let Err(error) = synced {
-            log::error!("{}: {error}", log.label());
+    /// Syncs the oldest sealed segment on the calling thread, if too many wait for a background sync.
+    fn limit_unsynced_segments(&mut self) {
+        let unsynced_max = if self.config.has_automatic_segments {
+            UNSYNCED_AUTOMATIC_SEGMENTS_MAX
+        } else {
+            UNSYNCED_SEGMENTS_MAX
+        };
+        if self.unsynced.segments.len() > unsynced_max {
+            let synced = self.sync_oldest();
+            if let Err(error) = synced {
+                log::error!("{}: {error}", self.label());
+            }
         }
     }
 }

@@ -49,9 +49,70 @@ impl<F: Fs> Log<F> {
         if self.pending_truncation.is_none() {
             return Ok(());
         }
-        copy_torn_write(self, now_ms, Syncs::Itself)?;
-        truncate(self, Syncs::Itself)?;
-        resume_appends(self, now_ms)
+        self.copy_torn_write(now_ms, Syncs::Itself)?;
+        self.truncate_after_copy(Syncs::Itself)?;
+        self.resume_appends(now_ms)
+    }
+
+    /// Step 1: copies the torn write to a `.torn` file.
+    fn copy_torn_write(&mut self, now_ms: i64, syncs: Syncs) -> Result<(), Error> {
+        let label = self.label();
+        let Some(truncation) = &mut self.pending_truncation else {
+            return Ok(());
+        };
+        let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
+        let copied = if truncation.tried_ms.is_some_and(is_recent) {
+            // The truncation is still pending, so the last attempt has only just failed, presumably on
+            // a full disk. An attempt copies until the disk is full, which is too slow to repeat for
+            // each append.
+            Err(io::ErrorKind::StorageFull.into())
+        } else {
+            truncation.tried_ms = Some(now_ms);
+            let context = &*self.context;
+            let segment = (&*self.dir, self.segments.active.base);
+            let file = self.segments.active.log.get();
+            let must_sync = syncs == Syncs::Itself;
+            file.and_then(|file| {
+                quarantine(
+                    context,
+                    &label,
+                    segment,
+                    &file,
+                    truncation.position,
+                    must_sync,
+                )
+            })
+        };
+        copied.map_err(|error| self.active_error("quarantine the torn write", error))
+    }
+
+    /// Step 2: truncates the segment where the torn write begins. The copy must be durable. A failure
+    /// makes the log read-only.
+    fn truncate_after_copy(&mut self, syncs: Syncs) -> Result<(), Error> {
+        let Some(truncation) = self.pending_truncation else {
+            return Ok(());
+        };
+        let file = &self.segments.active.log;
+        let result = file
+            .set_len(truncation.position)
+            .and_then(|()| match syncs {
+                Syncs::Itself => file.sync_data(),
+                Syncs::ByCaller => Ok(()),
+            });
+        if let Err(error) = &result {
+            self.turn_read_only("truncate a torn write", error);
+        }
+        result.map_err(|error| self.active_error("cut", error))
+    }
+
+    /// Step 3: lets the log accept appends again. The truncation must be durable.
+    fn resume_appends(&mut self, now_ms: i64) -> Result<(), Error> {
+        self.pending_truncation = None;
+        if self.segments.active.must_roll {
+            // Recovery has closed this segment: offsets were lost or skipped, or an index is partial.
+            self.roll(now_ms)?;
+        }
+        Ok(())
     }
 }
 
@@ -79,7 +140,7 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
     let mut is_copied = vec![false; logs.len()];
     for (log, is_copied) in logs.iter_mut().zip(&mut is_copied) {
         if log.pending_truncation.is_some() {
-            *is_copied = succeeds(copy_torn_write(log, now_ms, Syncs::ByCaller));
+            *is_copied = succeeds(log.copy_torn_write(now_ms, Syncs::ByCaller));
         }
     }
     sync_all(&mut logs);
@@ -88,7 +149,7 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
     for (log, is_copied) in logs.into_iter().zip(is_copied) {
         // A failed sync has made the log read-only, and its copy may not be durable.
         if is_copied && log.health.takes_appends() {
-            let result = truncate(log, Syncs::ByCaller);
+            let result = log.truncate_after_copy(Syncs::ByCaller);
             if succeeds(result) {
                 truncated.push(log);
             }
@@ -100,70 +161,9 @@ pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, n
 
     for log in truncated {
         if log.health.takes_appends() {
-            succeeds(resume_appends(log, now_ms));
+            succeeds(log.resume_appends(now_ms));
         }
     }
-}
-
-/// Step 1: copies the torn write to a `.torn` file.
-fn copy_torn_write<F: Fs>(log: &mut Log<F>, now_ms: i64, syncs: Syncs) -> Result<(), Error> {
-    let label = log.label();
-    let Some(truncation) = &mut log.pending_truncation else {
-        return Ok(());
-    };
-    let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
-    let copied = if truncation.tried_ms.is_some_and(is_recent) {
-        // The truncation is still pending, so the last attempt has only just failed, presumably on
-        // a full disk. An attempt copies until the disk is full, which is too slow to repeat for
-        // each append.
-        Err(io::ErrorKind::StorageFull.into())
-    } else {
-        truncation.tried_ms = Some(now_ms);
-        let context = &*log.context;
-        let segment = (&*log.dir, log.segments.active.base);
-        let file = log.segments.active.log.get();
-        let must_sync = syncs == Syncs::Itself;
-        file.and_then(|file| {
-            quarantine(
-                context,
-                &label,
-                segment,
-                &file,
-                truncation.position,
-                must_sync,
-            )
-        })
-    };
-    copied.map_err(|error| log.active_error("quarantine the torn write", error))
-}
-
-/// Step 2: truncates the segment where the torn write begins. The copy must be durable. A failure
-/// makes the log read-only.
-fn truncate<F: Fs>(log: &mut Log<F>, syncs: Syncs) -> Result<(), Error> {
-    let Some(truncation) = log.pending_truncation else {
-        return Ok(());
-    };
-    let file = &log.segments.active.log;
-    let result = file
-        .set_len(truncation.position)
-        .and_then(|()| match syncs {
-            Syncs::Itself => file.sync_data(),
-            Syncs::ByCaller => Ok(()),
-        });
-    if let Err(error) = &result {
-        log.turn_read_only("truncate a torn write", error);
-    }
-    result.map_err(|error| log.active_error("cut", error))
-}
-
-/// Step 3: lets the log accept appends again. The truncation must be durable.
-fn resume_appends<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<(), Error> {
-    log.pending_truncation = None;
-    if log.segments.active.must_roll {
-        // Recovery has closed this segment: offsets were lost or skipped, or an index is partial.
-        log.roll(now_ms)?;
-    }
-    Ok(())
 }
 
 /// Copies the `.log` file of the segment at `base`, from `position` to its end, to a new `.torn`

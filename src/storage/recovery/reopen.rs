@@ -33,7 +33,7 @@ impl<F: Fs> Log<F> {
     /// The disk is still full, and the caller may try again. After any other error, the log is
     /// read-only until a restart.
     pub fn reopen(&mut self, now_ms: i64) -> Result<bool, Error> {
-        let reopened = try_reopen(self, now_ms);
+        let reopened = self.try_reopen(now_ms);
         if let Err(error) = &reopened
             && !error.is_disk_full()
         {
@@ -123,45 +123,92 @@ impl<F: Fs> Log<F> {
         // Sync even if no segment was removed now: an earlier removal may not be durable yet.
         fs.sync_dir(&self.dir)
     }
-}
 
-/// The steps of [`Log::reopen`]. Returns whether acknowledged records are lost.
-fn try_reopen<F: Fs>(log: &mut Log<F>, now_ms: i64) -> Result<bool, Error> {
-    rewrite_unsynced(log)?;
-    // Background tasks that create or rename files must end before recovery lists the directory.
-    match log.wait_for_names() {
-        // Compaction could not rename its new segment into place. Recovery completes that.
-        Err(Error::ReadOnly) if log.renames.has_coming() => {}
-        waited => waited?,
+    /// The steps of [`Log::reopen`]. Returns whether acknowledged records are lost.
+    fn try_reopen(&mut self, now_ms: i64) -> Result<bool, Error> {
+        self.rewrite_unsynced()?;
+        // Background tasks that create or rename files must end before recovery lists the directory.
+        match self.wait_for_names() {
+            // Compaction could not rename its new segment into place. Recovery completes that.
+            Err(Error::ReadOnly) if self.renames.has_coming() => {}
+            waited => waited?,
+        }
+        self.replace_with_recovered(now_ms)
     }
-    replace_with_recovered(log, now_ms)
-}
 
-/// Removes the refused records, and writes and syncs the other unsynced ones again.
-fn rewrite_unsynced<F: Fs>(log: &mut Log<F>) -> Result<(), Error> {
-    if log.is_offline() {
-        return Ok(());
+    /// Removes the refused records, and writes and syncs the other unsynced ones again.
+    fn rewrite_unsynced(&mut self) -> Result<(), Error> {
+        if self.is_offline() {
+            return Ok(());
+        }
+        let durable = self.marks.durable();
+        let end = self.accepted_end();
+        self.remove_refused(end)
+            .map_err(Error::io("rollback", &self.dir))?;
+        // The unsynced records reach from the durable mark to `end`, perhaps over several segments.
+        let first = self.segments.floor(durable.offset).min(end.base);
+        let sealed = self
+            .segments
+            .sealed()
+            .range(first..end.base)
+            .map(|(base, _)| *base);
+        let bases: Vec<i64> = sealed.chain([end.base]).collect();
+        let mut budget = REWRITE_BYTES_MAX;
+        for base in bases {
+            let path = segment_file(&self.dir, base, "log");
+            let file = self.context.fs.open(&path, OpenMode::Write);
+            file.and_then(|file| rewrite(&file, durable.position_in(base), &mut budget))
+                .map_err(Error::io("rewrite", &path))?;
+        }
+        Ok(())
     }
-    let durable = log.marks.durable();
-    let end = log.accepted_end();
-    log.remove_refused(end)
-        .map_err(Error::io("rollback", &log.dir))?;
-    // The unsynced records reach from the durable mark to `end`, perhaps over several segments.
-    let first = log.segments.floor(durable.offset).min(end.base);
-    let sealed = log
-        .segments
-        .sealed()
-        .range(first..end.base)
-        .map(|(base, _)| *base);
-    let bases: Vec<i64> = sealed.chain([end.base]).collect();
-    let mut budget = REWRITE_BYTES_MAX;
-    for base in bases {
-        let path = segment_file(&log.dir, base, "log");
-        let file = log.context.fs.open(&path, OpenMode::Write);
-        file.and_then(|file| rewrite(&file, durable.position_in(base), &mut budget))
-            .map_err(Error::io("rewrite", &path))?;
+
+    /// Recovers the log from its files, and carries over what only memory knows. Returns whether
+    /// acknowledged records are lost.
+    fn replace_with_recovered(&mut self, now_ms: i64) -> Result<bool, Error> {
+        // Readers have seen nothing of an offline log.
+        let high_watermark = if self.is_offline() {
+            None
+        } else {
+            Some(self.high_watermark())
+        };
+        // Recovery may truncate the indexes, and reading a truncated mapping would kill the process.
+        self.segments.active.unmap_indexes();
+        // Drop the pending syncs of sealed segments, and the open files of the old log.
+        self.unsynced.give_up();
+        self.context.handles.forget_log(self.id);
+        let name = (self.topic.as_str(), self.partition);
+        let opening = Opening::new(&self.context, name, self.dir.clone(), self.config, now_ms);
+        let is_clean = false;
+        let (mut new, report) = opening.run(is_clean, high_watermark)?;
+        if !new.health.takes_appends() {
+            return Err(new.refusal());
+        }
+        // No offset that a reader has seen is assigned again, so the leader epoch need not change.
+        new.epochs = std::mem::take(&mut self.epochs);
+        // Responses may still be sent from files that the old log has opened.
+        new.segments.take_over_in_use(&mut self.segments);
+        // Recovery does not know a producer whose only batches were refused, and would accept any
+        // sequence number from it. Make it send those batches again before any later one.
+        let first_refused = self.accepted_end().offset;
+        new.producers.await_refused(&self.producers, first_refused);
+        // After a restore from a backup or a loss of unsynced writes, producers may be ahead of the
+        // log, and each may skip the lost sequence numbers once. If the batch that did so was refused,
+        // the files do not show it, so copy that from the old log.
+        if let Some(offset) = new.rollback_offset() {
+            new.producers
+                .resume_again(&self.producers, first_refused, offset);
+        }
+        // Any damage that recovery found counts as a loss, unless the log was offline. The `SYNC`
+        // command then fails from now on, so the partition must not look healthy.
+        let has_lost = high_watermark.is_some() && report.damaged > 0;
+        new.health.is_damaged |= self.health.is_damaged || has_lost;
+        // If damage may hide transactions, keep expecting the markers that the old log expected:
+        // recovery may have truncated those that it wrote.
+        new.expect_markers_of(self);
+        *self = new;
+        Ok(has_lost)
     }
-    Ok(())
 }
 
 /// Reads a file from the position `from` on, writes the same bytes back, and syncs them. Subtracts
@@ -182,51 +229,4 @@ fn rewrite<T: File>(file: &T, from: u64, budget: &mut u64) -> io::Result<()> {
         file.write_all_at(bytes, position)?;
         position += count as u64;
     }
-}
-
-/// Recovers the log from its files, and carries over what only memory knows. Returns whether
-/// acknowledged records are lost.
-fn replace_with_recovered<F: Fs>(old: &mut Log<F>, now_ms: i64) -> Result<bool, Error> {
-    // Readers have seen nothing of an offline log.
-    let high_watermark = if old.is_offline() {
-        None
-    } else {
-        Some(old.high_watermark())
-    };
-    // Recovery may truncate the indexes, and reading a truncated mapping would kill the process.
-    old.segments.active.unmap_indexes();
-    // Drop the pending syncs of sealed segments, and the open files of the old log.
-    old.unsynced.give_up();
-    old.context.handles.forget_log(old.id);
-    let name = (old.topic.as_str(), old.partition);
-    let opening = Opening::new(&old.context, name, old.dir.clone(), old.config, now_ms);
-    let is_clean = false;
-    let (mut new, report) = opening.run(is_clean, high_watermark)?;
-    if !new.health.takes_appends() {
-        return Err(new.refusal());
-    }
-    // No offset that a reader has seen is assigned again, so the leader epoch need not change.
-    new.epochs = std::mem::take(&mut old.epochs);
-    // Responses may still be sent from files that the old log has opened.
-    new.segments.take_over_in_use(&mut old.segments);
-    // Recovery does not know a producer whose only batches were refused, and would accept any
-    // sequence number from it. Make it send those batches again before any later one.
-    let first_refused = old.accepted_end().offset;
-    new.producers.await_refused(&old.producers, first_refused);
-    // After a restore from a backup or a loss of unsynced writes, producers may be ahead of the
-    // log, and each may skip the lost sequence numbers once. If the batch that did so was refused,
-    // the files do not show it, so copy that from the old log.
-    if let Some(offset) = new.rollback_offset() {
-        new.producers
-            .resume_again(&old.producers, first_refused, offset);
-    }
-    // Any damage that recovery found counts as a loss, unless the log was offline. The `SYNC`
-    // command then fails from now on, so the partition must not look healthy.
-    let has_lost = high_watermark.is_some() && report.damaged > 0;
-    new.health.is_damaged |= old.health.is_damaged || has_lost;
-    // If damage may hide transactions, keep expecting the markers that the old log expected:
-    // recovery may have truncated those that it wrote.
-    new.expect_markers_of(old);
-    *old = new;
-    Ok(has_lost)
 }
