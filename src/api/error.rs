@@ -169,6 +169,25 @@ impl RequestError {
     }
 }
 
+/// The refusal of one record in a run. Nothing after it is appended.
+#[cfg(feature = "broker")]
+#[derive(Debug)]
+pub(crate) struct AppendError {
+    /// The records before it, which are appended.
+    pub(crate) appended: Option<super::Run>,
+    pub(crate) error: RequestError,
+}
+
+#[cfg(feature = "broker")]
+impl From<RequestError> for AppendError {
+    fn from(error: RequestError) -> Self {
+        Self {
+            appended: None,
+            error,
+        }
+    }
+}
+
 /// The error for an invalid argument: `BAD_ARGUMENT`, or Kafka's `INVALID_REQUEST`.
 pub(crate) fn invalid_request(message: impl Into<String>) -> RequestError {
     RequestError::new(ErrorCode::BadArgument, message)

@@ -40,6 +40,8 @@ use crate::record::{PlainRecord, Records};
 pub use batches::{
     AppendedBatch, BatchFault, BatchRefusal, FetchPart, FetchSize, FetchedPart, Piece,
 };
+#[cfg(feature = "broker")]
+pub(crate) use error::AppendError;
 pub(crate) use error::{
     Code, HeartbeatFault, RequestError, ResourceType, ShareFault, invalid_request,
 };

@@ -156,10 +156,11 @@ impl<F: Fs> Broker<F> {
         more: impl Iterator<Item = PlainRecord<'p>>,
         now: Now,
     ) -> (Option<Run>, Option<ApiError>) {
-        let (run, error) = self
-            .coordinator()
-            .append_many(target, first, more, RunKeys::Any, now);
-        (run, error.map(Into::into))
+        let mut coordinator = self.coordinator();
+        match coordinator.append_many(target, first, more, RunKeys::Any, now) {
+            Ok(run) => (Some(run), None),
+            Err(refused) => (refused.appended, Some(refused.error.into())),
+        }
     }
 
     pub fn append_encoded(

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::Caller;
 use super::own_read::{AuthorizedChanges, FetchChanges};
 use crate::api::{
-    AppendedBatch, Browsed, IndexRow, IndexRows, OffsetSpec, PartitionOverview, Payload,
-    RequestError, RetentionOutlook, Run, SegmentOverview, Stretch, Target,
+    AppendError, AppendedBatch, Browsed, IndexRow, IndexRows, OffsetSpec, PartitionOverview,
+    Payload, RequestError, RetentionOutlook, Run, SegmentOverview, Stretch, Target,
 };
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
@@ -31,14 +31,11 @@ impl<F: Fs> Caller<'_, F> {
         first: &Payload<'p>,
         more: impl Iterator<Item = PlainRecord<'p>>,
         keys: RunKeys,
-    ) -> (Option<Run>, Option<RequestError>) {
+    ) -> Result<Run, AppendError> {
         let now = self.now();
-        match self.authorize_append(target.topic) {
-            Ok(broker) => broker
-                .coordinator()
-                .append_many(target, first, more, keys, now),
-            Err(error) => (None, Some(error)),
-        }
+        self.authorize_append(target.topic)?
+            .coordinator()
+            .append_many(target, first, more, keys, now)
     }
 
     /// Starts to create the topic of a valid append, if it is missing and too large for one turn. Returns whether it did.

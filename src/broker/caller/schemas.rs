@@ -132,13 +132,12 @@ impl<F: Fs> Caller<'_, F> {
             return unavailable("the change has no records");
         };
         let broker = self.authorize_change(operation, resource)?;
-        match broker
+        let run = broker
             .coordinator()
             .append_many(TARGET, &first.into(), records, RunKeys::Any, now)
-        {
-            (_, Some(error)) => Err(error),
-            (run, None) => Ok(run.inspect(|_| self.audit(audit_line))),
-        }
+            .map_err(|refused| refused.error)?;
+        self.audit(audit_line);
+        Ok(Some(run))
     }
 
     pub(crate) fn set_schema_conflicts(&mut self, ids: usize) {

@@ -2,8 +2,8 @@
 
 use super::Coordinator;
 use crate::api::{
-    AppendedBatch, Code, ConnectionId, ErrorCode, Now, PartitionKey, Payload, RequestError, Run,
-    Target, TxnError, TxnProducer,
+    AppendError, AppendedBatch, Code, ConnectionId, ErrorCode, Now, PartitionKey, Payload,
+    RequestError, Run, Target, TxnError, TxnProducer,
 };
 use crate::broker::errors;
 use crate::broker::write::batches::{RECORD_VERSION, announced};
@@ -40,14 +40,13 @@ impl<F: Fs> Coordinator<'_, F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, RequestError> {
-        let (run, error) = self.append_many(target, payload, std::iter::empty(), RunKeys::Any, now);
-        run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
+        self.append_many(target, payload, std::iter::empty(), RunKeys::Any, now)
+            .map_err(|refused| refused.error)
     }
 
-    /// Appends a payload and, one after the other, more records to the same target; the fate of the run is known after
-    /// `Broker::flush`. Returns the run of what was appended, and why the one behind it was refused: of that nothing is stored, and no more
-    /// is taken from the iterator. Only the first payload is appended if it is
-    /// a batch, or if keys may choose different partitions.
+    /// Appends a payload, and then more records to the same target. The flush decides whether the
+    /// run is stored. After a refusal, nothing more is taken from the iterator. Only the first
+    /// payload is appended if it is a batch, or if keys may choose different partitions.
     #[inline]
     pub(in crate::broker) fn append_many<'p>(
         &mut self,
@@ -56,16 +55,15 @@ impl<F: Fs> Coordinator<'_, F> {
         more: impl Iterator<Item = PlainRecord<'p>>,
         keys: RunKeys,
         now: Now,
-    ) -> (Option<Run>, Option<RequestError>) {
+    ) -> Result<Run, AppendError> {
         let route = self.route(target, first, now);
         let prepared =
             route.and_then(|route| self.store.add_append(route.key, now).map(|()| route));
-        let (run, error) = match prepared {
+        let appended = match prepared {
             Ok(route) => self.store.append_run(route, first, more, keys, now),
-            Err(error) => (None, Some(error)),
+            Err(error) => Err(error.into()),
         };
-        self.store.stats.errors += u64::from(error.is_some());
-        (run, error)
+        self.store.counted(appended)
     }
 
     /// Checks an append and finds its partition, which may create the topic. `Store::add_append` must follow.

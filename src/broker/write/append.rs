@@ -1,7 +1,7 @@
 //! Appends: a record goes into its partition's write buffer. The flush of the turn stores it, and decides the answer.
 
 use super::route::{Route, RunKeys};
-use crate::api::{Batch, Now, PartitionKey, Payload, RequestError, Run};
+use crate::api::{AppendError, Batch, Now, PartitionKey, Payload, RequestError, Run};
 use crate::broker::errors;
 use crate::broker::logs::partitioner::count_following;
 use crate::broker::store::Store;
@@ -23,14 +23,9 @@ impl<F: Fs> Store<F> {
         }
         self.logs.check_owner(now)?;
         self.add_to_flush(key)?;
-        let (run, error) = self.append_run(
-            Route::fixed(key, 0),
-            payload,
-            std::iter::empty(),
-            RunKeys::Any,
-            now,
-        );
-        run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
+        let (route, more) = (Route::fixed(key, 0), std::iter::empty());
+        self.append_run(route, payload, more, RunKeys::Any, now)
+            .map_err(|refused| refused.error)
     }
 
     /// Appends to a partition that is ready for it.
@@ -42,20 +37,15 @@ impl<F: Fs> Store<F> {
         more: impl Iterator<Item = PlainRecord<'p>>,
         keys: RunKeys,
         now: Now,
-    ) -> (Option<Run>, Option<RequestError>) {
-        let Some(partition) = self.logs.partitions.get_mut(route.key) else {
-            return (None, None);
-        };
+    ) -> Result<Run, AppendError> {
+        let partition = self.logs.partitions.get_mut(route.key);
+        let partition = partition.ok_or_else(errors::topic_is_gone)?;
         let run = |first_offset, count, is_batch| Run {
             key: route.key,
             partition: route.number,
             first_offset,
             count,
             is_batch,
-        };
-        let whole = |count, appended| match appended {
-            Ok(first_offset) => (Some(run(first_offset, count, true)), None),
-            Err(error) => (None, Some(error)),
         };
         let first = match *first {
             Payload::Record {
@@ -70,10 +60,12 @@ impl<F: Fs> Store<F> {
                 headers,
             },
             Payload::Batch(batch) => {
-                return whole(batch.count, self.append_batch(route.key, &batch, now));
+                let first_offset = self.append_batch(route.key, &batch, now)?;
+                return Ok(run(first_offset, batch.count, true));
             }
             Payload::Encoded { count, bytes } => {
-                return whole(count, self.append_announced(route.key, count, bytes, now));
+                let first_offset = self.append_announced(route.key, count, bytes, now)?;
+                return Ok(run(first_offset, count, true));
             }
         };
         let first_offset = partition.log.log_end_offset();
@@ -94,12 +86,17 @@ impl<F: Fs> Store<F> {
                 Err(error) => (0, Some(error)),
             }
         };
-        let run = (count > 0).then(|| run(first_offset, count, false));
+        let run = run(first_offset, count, false);
         if count > 0 {
             partition.note_appended(first_offset + i64::from(count));
         }
-        let error = refused.map(|error| self.refuse_append(route.key, &error));
-        (run, error)
+        match refused {
+            None => Ok(run),
+            Some(error) => Err(AppendError {
+                appended: (count > 0).then_some(run),
+                error: self.refuse_append(route.key, &error),
+            }),
+        }
     }
 
     /// Appends a batch; returns its first offset.

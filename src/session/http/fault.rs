@@ -49,7 +49,7 @@ pub(super) fn check_stored<F: Fs>(run: &Run, caller: &Caller<'_, F>) -> Result<(
     Err(verdict.error.clone().unwrap_or_else(not_stored).into())
 }
 
-pub(super) fn not_stored() -> ApiError {
+fn not_stored() -> ApiError {
     ApiError::new(ErrorCode::Storage, "the record could not be stored")
 }
 

@@ -2,7 +2,7 @@
 
 use std::task::Poll;
 
-use crate::api::{Payload, RequestError, Run, Target, outcome};
+use crate::api::{AppendError, Payload, RequestError, Run, Target, outcome};
 use crate::broker::{ClientSettings, RunKeys, Ticket};
 use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
@@ -65,17 +65,19 @@ pub(super) fn append<F: Fs>(
         context.responses += 1;
         Some(record)
     });
-    let (run, error) = if let Some(Err(error)) = validated {
-        (None, Some(error))
+    let appended = if let Some(Err(error)) = validated {
+        Err(error.into())
     } else if client.in_transaction {
-        match caller.append_in_transaction(target, first, more) {
-            Ok(run) => (Some(run), None),
-            Err(error) => (None, Some(error)),
-        }
+        let appended = caller.append_in_transaction(target, first, more);
+        appended.map_err(AppendError::from)
     } else {
         caller.append_many(target, first, more, keys)
     };
     let step = await_flush(&client.unflushed);
+    let run = match &appended {
+        Ok(run) => Some(*run),
+        Err(refused) => refused.appended,
+    };
     match (run, client.unflushed.last_mut()) {
         (Some(run), Some(Unflushed::Run(last))) if continues(last, &run) => last.count += run.count,
         (Some(run), _) => {
@@ -86,7 +88,7 @@ pub(super) fn append<F: Fs>(
         }
         (None, _) => {}
     }
-    if let Some(error) = error {
+    if let Err(AppendError { error, .. }) = appended {
         outcome::flag_error();
         if client.in_transaction {
             // The whole run is refused. Its last request caused the error.

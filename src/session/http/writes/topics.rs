@@ -12,7 +12,7 @@ use crate::broker::{ClientSettings, Outcome, Preview, Resumed, RunKeys};
 use crate::format::header_block;
 use crate::fs::Fs;
 use crate::protocol::json_record::JsonRecord;
-use crate::session::http::fault::{check_stored, not_stored, object};
+use crate::session::http::fault::{check_stored, object};
 use crate::session::http::{Context, Started, Step};
 use crate::session::request::Event;
 
@@ -157,10 +157,9 @@ pub(super) fn append<F: Fs>(
         Poll::Ready(validated) => validated.unwrap_or(Ok(()))?,
         Poll::Pending => return Ok(Step::Retry(Event::NextTurn)),
     }
-    let run = match caller.append_many(target, &payload, empty(), RunKeys::Any) {
-        (_, Some(error)) => return Err(error.into()),
-        (run, None) => run.ok_or_else(not_stored)?,
-    };
+    let run = caller
+        .append_many(target, &payload, empty(), RunKeys::Any)
+        .map_err(|refused| refused.error)?;
     caller.note_write(&run, None, || ("", ClientSettings::of("http")));
     caller.reset_usage();
     Ok(Step::after(Event::Flush, move |context| {
