@@ -172,8 +172,12 @@ impl<F: Fs> Broker<F> {
     ) -> Result<AppendedBatch, BatchRefusal> {
         let store = &mut self.store;
         let admitted = store.admit_encoded(target, batch, knows_zstd, false);
-        let result =
-            admitted.and_then(|(to, head)| store.append_admitted(target, to, batch, &head, now));
+        let result = admitted.and_then(|batch| {
+            let appended = store.append_admitted(&batch, now);
+            appended.inspect_err(|refusal| {
+                store.note_refused(&batch, crate::api::Code::Batch(refusal.fault), now);
+            })
+        });
         store.counted(result)
     }
 

@@ -91,9 +91,9 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn expect_retry(&mut self, target: Target<'_>, batch: &[u8]) {
         let now = self.now();
         if let Ok(broker) = self.authorize(Write, Topic(target.topic))
-            && let Ok(((key, _), head)) = broker.store.admit_encoded(target, batch, true, true)
+            && let Ok(batch) = broker.store.admit_encoded(target, batch, true, true)
         {
-            broker.coordinator().expect_batch(key, &head, now);
+            broker.store.expect_batch(batch.key, &batch.head, now);
         }
     }
 }

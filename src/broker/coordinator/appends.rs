@@ -2,11 +2,11 @@
 
 use super::Coordinator;
 use crate::api::{
-    AppendError, AppendedBatch, Code, ConnectionId, ErrorCode, Now, PartitionKey, Payload,
-    RequestError, Run, Target, TxnError, TxnProducer,
+    AppendError, AppendedBatch, ConnectionId, Now, PartitionKey, Payload, RequestError, Run,
+    Target, TxnError, TxnProducer,
 };
 use crate::broker::errors;
-use crate::broker::write::batches::{RECORD_VERSION, announced};
+use crate::broker::write::batches::{Admitted, RECORD_VERSION, announced};
 use crate::broker::write::record_check::RecordCheck;
 use crate::broker::write::route::{Route, RunKeys};
 use crate::format::Layout;
@@ -109,58 +109,43 @@ impl<F: Fs> Coordinator<'_, F> {
         } else {
             batch
         };
-        let transaction = options.transaction;
-        let ((key, number), head) =
-            self.store
-                .admit_encoded(target, batch, options.knows_zstd, transaction.is_some())?;
+        let has_id = options.transaction.is_some();
+        let batch = self
+            .store
+            .admit_encoded(target, batch, options.knows_zstd, has_id)?;
+        self.check_and_append(&batch, options, now)
+            .inspect_err(|error| self.store.note_refused(&batch, error.code, now))
+    }
+
+    #[inline]
+    fn check_and_append(
+        &mut self,
+        batch: &Admitted<'_>,
+        options: ProduceOptions<'_>,
+        now: Now,
+    ) -> Result<AppendedBatch, RequestError> {
+        let (key, head) = (batch.key, &batch.head);
         let producer = head.producer();
+        let transaction = options.transaction;
         if let Some((id, is_v2)) = transaction.filter(|_| head.attributes.is_transactional()) {
             let sender = TxnProducer {
                 id,
                 producer,
                 is_v2,
             };
-            if let Err(error) = self.join_transaction(sender, key, &head, now) {
-                if error.code == Code::Txn(TxnError::Unavailable) {
-                    self.expect_batch(key, &head, now);
-                }
-                return Err(error);
-            }
+            self.join_transaction(sender, key, head, now)?;
         } else if self.open_producer(key, producer.id).is_some() {
             return Err(TxnError::InvalidState
                 .with("the batch is not transactional, but its producer has an open transaction"));
         }
         if !options.may_decompress && head.attributes.codec() != Ok(Codec::None) {
-            self.expect_batch(key, &head, now);
-            return Err(self.store.refuse_batch(key, batch, &Error::Busy).into());
+            let refusal = self.store.refuse_batch(key, batch.bytes, &Error::Busy);
+            return Err(refusal.into());
         }
         if let Some(check) = options.check {
-            let payload = Payload::Encoded {
-                count: head.count.cast_unsigned(),
-                bytes: batch,
-            };
-            if let Err(error) = self.store.check_records(&payload, check) {
-                if error.code != ErrorCode::InvalidRecord {
-                    self.expect_batch(key, &head, now);
-                }
-                return Err(error);
-            }
+            self.store.check_records(&batch.payload(), check)?;
         }
-        Ok(self
-            .store
-            .append_admitted(target, (key, number), batch, &head, now)?)
-    }
-
-    /// No later batch of the producer may overtake this one.
-    pub(in crate::broker) fn expect_batch(
-        &mut self,
-        key: PartitionKey,
-        head: &BatchHead,
-        now: Now,
-    ) {
-        if let Some(partition) = self.store.logs.partitions.get_mut(key) {
-            partition.log.await_batch(head, now.wall_ms);
-        }
+        Ok(self.store.append_admitted(batch, now)?)
     }
 
     /// The epoch with which a producer has an open transaction in a partition.
@@ -197,7 +182,7 @@ impl<F: Fs> Coordinator<'_, F> {
         if sender.is_v2 && open.is_none() {
             let mut first = *head;
             first.base_sequence = 0;
-            self.expect_batch(key, &first, now);
+            self.store.expect_batch(key, &first, now);
         }
         if has_stale_decision || open.is_some_and(|open| open != sender.producer) {
             return Err(TxnError::Unavailable.with(

@@ -1,8 +1,8 @@
 //! Batches that a producer has encoded.
 
 use crate::api::{
-    AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, RequestError,
-    Run, Target, counted, quoted,
+    AppendedBatch, BatchFault, BatchRefusal, Code, ErrorCode, Now, PartitionKey, Payload,
+    RequestError, Run, Target, TxnError, counted, quoted,
 };
 use crate::auth::INTERNAL_TOPICS;
 use crate::broker::errors;
@@ -15,57 +15,83 @@ use crate::storage::{Error, LogConfig, TimestampType};
 
 pub(in crate::broker) const RECORD_VERSION: &str = "record.version";
 
+/// A batch whose partition exists, and whose header is valid.
+#[derive(Debug)]
+pub(in crate::broker) struct Admitted<'a> {
+    target: Target<'a>,
+    pub(in crate::broker) key: PartitionKey,
+    /// The partition's number in its topic.
+    number: u32,
+    pub(in crate::broker) head: BatchHead,
+    pub(in crate::broker) bytes: &'a [u8],
+}
+
+impl Admitted<'_> {
+    #[inline]
+    pub(in crate::broker) fn payload(&self) -> Payload<'_> {
+        Payload::Encoded {
+            count: self.head.count.cast_unsigned(),
+            bytes: self.bytes,
+        }
+    }
+}
+
 impl<F: Fs> Store<F> {
     /// Finds the partition of a batch, and checks the batch's header.
-    pub(in crate::broker) fn admit_encoded(
+    pub(in crate::broker) fn admit_encoded<'a>(
         &self,
-        target: Target<'_>,
-        batch: &[u8],
+        target: Target<'a>,
+        bytes: &'a [u8],
         knows_zstd: bool,
         has_transactional_id: bool,
-    ) -> Result<((PartitionKey, u32), BatchHead), BatchRefusal> {
+    ) -> Result<Admitted<'a>, BatchRefusal> {
         if INTERNAL_TOPICS.map(str::as_bytes).contains(&target.topic) {
             let words = "only the broker writes to internal topics";
             return Err(RequestError::new(ErrorCode::InvalidTopic, words).into());
         }
         let (key, number) = self.logs.find_partition(target)?;
-        let head = admit_with(batch, knows_zstd, has_transactional_id).map_err(refused)?;
-        Ok(((key, number), head))
+        let head = admit_with(bytes, knows_zstd, has_transactional_id).map_err(refused)?;
+        Ok(Admitted {
+            target,
+            key,
+            number,
+            head,
+            bytes,
+        })
     }
 
-    pub(in crate::broker) fn append_admitted(
+    /// The exit of every refusal of an admitted batch. If the same batch can succeed later, its
+    /// producer sends it again. The producer's later batches may already be on their way, and must
+    /// not overtake it.
+    #[cold]
+    pub(in crate::broker) fn note_refused(&mut self, batch: &Admitted<'_>, code: Code, now: Now) {
+        if can_succeed_later(code) {
+            self.expect_batch(batch.key, &batch.head, now);
+        }
+    }
+
+    /// Refuses the producer's later batches as out of order until this one is appended.
+    pub(in crate::broker) fn expect_batch(
         &mut self,
-        target: Target<'_>,
-        (key, number): (PartitionKey, u32),
-        batch: &[u8],
+        key: PartitionKey,
         head: &BatchHead,
         now: Now,
-    ) -> Result<AppendedBatch, BatchRefusal> {
-        let stored = self.store_encoded(target, (key, number), batch, head, now);
-        if let Err(refusal) = &stored
-            && matches!(refusal.fault, BatchFault::Other(_) | BatchFault::Layout)
-            && let Some(partition) = self.logs.partitions.get_mut(key)
-        {
+    ) {
+        if let Some(partition) = self.logs.partitions.get_mut(key) {
             partition.log.await_batch(head, now.wall_ms);
         }
-        stored
     }
 
-    /// Appends a sound batch.
-    fn store_encoded(
+    /// Appends a batch. The caller must pass a refusal to [`Self::note_refused`].
+    pub(in crate::broker) fn append_admitted(
         &mut self,
-        target: Target<'_>,
-        (key, number): (PartitionKey, u32),
-        batch: &[u8],
-        head: &BatchHead,
+        admitted: &Admitted<'_>,
         now: Now,
     ) -> Result<AppendedBatch, BatchRefusal> {
-        let payload = Payload::Encoded {
-            count: head.count.cast_unsigned(),
-            bytes: batch,
-        };
+        let (target, key) = (admitted.target, admitted.key);
+        let (batch, head) = (admitted.bytes, &admitted.head);
         self.logs
-            .check_age(key, &payload, now)
+            .check_age(key, &admitted.payload(), now)
             .map_err(|error| BatchRefusal {
                 fault: BatchFault::Timestamp,
                 ..error.into()
@@ -101,7 +127,7 @@ impl<F: Fs> Store<F> {
                 Ok(AppendedBatch {
                     run: Run {
                         key,
-                        partition: number,
+                        partition: admitted.number,
                         first_offset: placed.first_offset,
                         count: head.count.cast_unsigned(),
                         is_batch: true,
@@ -278,6 +304,19 @@ fn keyless(batch: &[u8], all: BatchRecords<'_>) -> Vec<u32> {
     let keyless = places.filter(|(_, stored)| stored.record.key.is_none());
     let keyless = keyless.map(|(place, _)| place);
     keyless.take(batch.len() / 8).collect()
+}
+
+/// Whether a refusal is caused by a state that can change, rather than by the batch itself.
+fn can_succeed_later(code: Code) -> bool {
+    match code {
+        Code::Api(code) => code != ErrorCode::InvalidRecord,
+        Code::Batch(fault) => matches!(
+            fault,
+            BatchFault::Busy | BatchFault::Layout | BatchFault::Other(_)
+        ),
+        Code::Txn(error) => error == TxnError::Unavailable,
+        _ => false,
+    }
 }
 
 /// What an error of the engine says of the batch; `None` where it speaks of the partition or the disk.
