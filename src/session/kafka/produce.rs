@@ -1,4 +1,8 @@
-//! Batches on their way in.
+//! Produce: appends one batch for each partition of the request, and responds after the flush.
+//!
+//! A request that exceeds the work budget takes several turns. It stays in the input, is decoded
+//! again in each, and continues at its [`Cursor`]. A refused batch does not affect the others: its
+//! error waits among the results until the response is written.
 
 use std::ops::Range;
 use std::task::Poll;
@@ -49,19 +53,40 @@ pub(super) struct Producing {
     transactional_id: String,
     /// Whether a batch took [`LAST_BATCH_WORK`].
     has_huge_batch: bool,
+    next: Cursor,
+    /// The names of `topics`, back to back.
     names: String,
-    /// Each topic's id, and its ranges in `names` and `partitions`.
-    topics: Vec<(Uuid, Range<usize>, Range<usize>)>,
+    /// The topics before the cursor.
+    topics: Vec<ProducedTopic>,
+    /// The results of all batches before the cursor, in the order of the request.
     partitions: Vec<Produced>,
 }
 
 /// A Produce that exceeds the work budget alternates between the first two.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// It continues to append in the connection's next turn.
     #[default]
     Appending,
+    /// It waits for a flush, and has batches left.
     FlushingPart,
+    /// Every batch is appended or refused, and the flush decides the response.
     FlushingLast,
+}
+
+/// The position in the request of the next batch to append.
+#[derive(Debug, Default, Clone, Copy)]
+struct Cursor {
+    topic: usize,
+    partition: usize,
+}
+
+/// A topic whose batches all have a result. The ranges refer to the fields of [`Producing`].
+#[derive(Debug)]
+struct ProducedTopic {
+    id: Uuid,
+    name: Range<usize>,
+    partitions: Range<usize>,
 }
 
 /// A partition of it.
@@ -148,30 +173,17 @@ impl Producing {
         context: &mut Context<'_, F>,
     ) -> bool {
         let (version, budget) = (context.call.version, context.work.renewed());
-        let refused = match request.acks {
-            -1..=1 => None,
-            _ => Some((ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1, 0 or 1")),
-        };
         let id = request.transactional_id.filter(|id| !id.is_empty());
-        let (mut name_start, mut first) = match self.topics.pop() {
-            Some((_, name, partitions)) => (name.start, partitions.start),
-            None => (0, 0),
-        };
-        self.names.truncate(name_start);
-        for topic in request.topic_data.iter().skip(self.topics.len()) {
-            let refused = match topic_ids::check(topic.name, topic.topic_id) {
-                Err(code) => Some((code, "no topic has this id")),
-                Ok(()) if context.client.fault.is_some() => {
-                    refused.or_else(|| injected_refusal(topic, context))
-                }
-                Ok(()) => refused,
-            };
-            let done = self.partitions.len() - first;
-            let rest = topic.partition_data.iter().skip(done);
+        for topic in request.topic_data.iter().skip(self.next.topic) {
+            let refused = refusal_of_topic(topic, request.acks, context);
             let (shared, caller) = (&mut *context.shared, &mut context.caller);
             let check = shared.record_check(topic.name.as_bytes(), caller, budget);
-            for partition in rest.take_while(|_| !budget.is_spent()) {
-                let Poll::Ready(check) = &check else { break };
+            for partition in topic.partition_data.iter().skip(self.next.partition) {
+                let check = match &check {
+                    Poll::Ready(check) if !budget.is_spent() => check,
+                    // The budget is spent, or the topic's schemas are still being loaded.
+                    _ => return false,
+                };
                 let batch = partition.records.unwrap_or_default();
                 work::charge(work::CALL + batch.len() / 2);
                 let huge = Budget::new(LAST_BATCH_WORK);
@@ -200,28 +212,38 @@ impl Producing {
                     flushed: None,
                     result,
                 });
+                self.next.partition += 1;
             }
-            self.names.push_str(topic.name);
-            let (name_end, end) = (self.names.len(), self.partitions.len());
-            self.topics
-                .push((topic.topic_id, name_start..name_end, first..end));
-            if end - first < topic.partition_data.len() {
-                return false;
-            }
-            (name_start, first) = (name_end, end);
+            self.finish_topic(topic);
         }
         true
+    }
+
+    /// Records a topic whose batches all have a result, and moves the cursor to the next one.
+    #[inline]
+    fn finish_topic(&mut self, topic: &ProduceTopic<'_>) {
+        let (name_start, end) = (self.names.len(), self.partitions.len());
+        self.names.push_str(topic.name);
+        self.topics.push(ProducedTopic {
+            id: topic.topic_id,
+            name: name_start..self.names.len(),
+            partitions: end - self.next.partition..end,
+        });
+        self.next = Cursor {
+            topic: self.next.topic + 1,
+            partition: 0,
+        };
     }
 
     /// Fails the batches that were stored although a fault rule refuses their topic.
     #[cold]
     fn inject_errors_after_append<F: Fs>(&mut self, context: &Context<'_, F>) {
-        for (_, name, partitions) in &self.topics {
-            let name = self.names.get(name.clone()).unwrap_or_default();
+        for topic in &self.topics {
+            let name = self.names.get(topic.name.clone()).unwrap_or_default();
             let Err(code) = context.client.check_fault(name) else {
                 continue;
             };
-            let partitions = self.partitions.get_mut(partitions.clone());
+            let partitions = self.partitions.get_mut(topic.partitions.clone());
             for partition in partitions.unwrap_or_default() {
                 if partition.result.is_ok() {
                     let error = RequestError::new(Word::InvalidRecord, INJECTED);
@@ -239,6 +261,8 @@ impl Producing {
         if spares.len() < SPARES_MAX && entries * size_of::<Produced>() + text <= SPARE_BYTES_MAX {
             self.has_huge_batch = false;
             self.transactional_id.clear();
+            self.next = Cursor::default();
+            self.names.clear();
             self.topics.clear();
             self.partitions.clear();
             spares.push(self);
@@ -260,16 +284,16 @@ impl Producing {
         // A start must know every partition in which the transaction has acknowledged records.
         let is_settled =
             self.transactional_id.is_empty() || caller.is_txn_settled(&self.transactional_id);
-        let topics = self.topics.iter().map(|(topic_id, name, partitions)| {
-            let partitions = self.partitions.get(partitions.clone()).unwrap_or_default();
-            let partitions = partitions.iter().map(|partition| {
+        let topics = self.topics.iter().map(|topic| {
+            let partitions = self.partitions.get(topic.partitions.clone());
+            let partitions = partitions.unwrap_or_default().iter().map(|partition| {
                 let result = partition.decided(caller, is_settled);
                 is_good &= result.error_code == ErrorCode::NONE;
                 result
             });
             ProduceTopicResult {
-                name: self.names.get(name.clone()).unwrap_or_default(),
-                topic_id: *topic_id,
+                name: self.names.get(topic.name.clone()).unwrap_or_default(),
+                topic_id: topic.id,
                 partition_responses: partitions.collect(),
             }
         });
@@ -353,6 +377,24 @@ fn settings(acks: i16, batch: &[u8]) -> ClientSettings {
         acks: Some(acks),
         is_idempotent: Some(BatchHead::parse(batch).is_ok_and(|head| head.producer_id >= 0)),
         ..ClientSettings::of("kafka")
+    }
+}
+
+/// Why all batches of a topic are refused without being read, if they are.
+#[inline]
+fn refusal_of_topic<F: Fs>(
+    topic: &ProduceTopic<'_>,
+    acks: i16,
+    context: &mut Context<'_, F>,
+) -> Option<(ErrorCode, &'static str)> {
+    if let Err(code) = topic_ids::check(topic.name, topic.topic_id) {
+        Some((code, "no topic has this id"))
+    } else if !(-1..=1).contains(&acks) {
+        Some((ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1, 0 or 1"))
+    } else if context.client.fault.is_some() {
+        injected_refusal(topic, context)
+    } else {
+        None
     }
 }
 
