@@ -214,12 +214,33 @@ impl<F: Fs> Partitions<F> {
         self.len
     }
 
+    /// For a key that was kept, as in a queue or a waiting request. Its topic may have been deleted
+    /// since, so `None` is no error.
     pub(in crate::broker) fn get(&self, key: PartitionKey) -> Option<&Partition<F>> {
         self.slots.get(index(key))?.as_ref()
     }
 
     pub(in crate::broker) fn get_mut(&mut self, key: PartitionKey) -> Option<&mut Partition<F>> {
         self.slots.get_mut(index(key))?.as_mut()
+    }
+
+    /// For a key that was just looked up, so that its partition must exist. Test builds assert
+    /// that. Release builds return `None`, because a panic would stop all clients.
+    #[inline]
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub(in crate::broker) fn existing(&self, key: PartitionKey) -> Option<&Partition<F>> {
+        debug_assert!(self.get(key).is_some(), "{key:?} has no partition");
+        self.get(key)
+    }
+
+    #[inline]
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub(in crate::broker) fn existing_mut(
+        &mut self,
+        key: PartitionKey,
+    ) -> Option<&mut Partition<F>> {
+        debug_assert!(self.get(key).is_some(), "{key:?} has no partition");
+        self.get_mut(key)
     }
 
     pub(in crate::broker) fn iter(&self) -> impl Iterator<Item = &Partition<F>> {

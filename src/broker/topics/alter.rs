@@ -140,7 +140,7 @@ impl<F: Fs> Store<F> {
             if lowers_limit {
                 self.upkeep.retention.ask(key, Rules::All);
             }
-            let Some(partition) = self.logs.partitions.get_mut(key) else {
+            let Some(partition) = self.logs.partitions.existing_mut(key) else {
                 continue;
             };
             partition.log.set_settings(config);

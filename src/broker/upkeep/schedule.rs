@@ -179,6 +179,7 @@ impl<F: Fs> Store<F> {
     /// are still true, and the write is repeated a second later.
     pub(in crate::broker) fn checkpoint(&mut self, mono: Duration) {
         for key in std::mem::take(&mut self.logs.durability.moved) {
+            // Deleting a topic leaves its keys in this list.
             let Some(partition) = self.logs.partitions.get_mut(key) else {
                 continue;
             };

@@ -156,7 +156,10 @@ impl Scrub {
                 pass.end_offset = None;
             }
             while let Some(&key) = topic.partitions.get(pass.next.partition as usize) {
-                if let Some(log) = logs.partitions.get(key).map(|partition| &partition.log)
+                if let Some(log) = logs
+                    .partitions
+                    .existing(key)
+                    .map(|partition| &partition.log)
                     && pass.next.offset < *pass.end_offset.get_or_insert(log.high_watermark())
                     && let Some(check) = SegmentCheck::begin(log, pass.next.offset)
                 {

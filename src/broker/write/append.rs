@@ -38,7 +38,7 @@ impl<F: Fs> Store<F> {
         keys: RunKeys,
         now: Now,
     ) -> Result<Run, AppendError> {
-        let partition = self.logs.partitions.get_mut(route.key);
+        let partition = self.logs.partitions.existing_mut(route.key);
         let partition = partition.ok_or_else(errors::topic_is_gone)?;
         let run = |first_offset, count, is_batch| Run {
             key: route.key,
@@ -110,7 +110,7 @@ impl<F: Fs> Store<F> {
         if u64::try_from(batch.bytes.len()).is_ok_and(|bytes| bytes > max) {
             return Err(errors::batch_too_large(batch.bytes.len(), max));
         }
-        let Some(partition) = self.logs.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.existing_mut(key) else {
             return Err(errors::topic_is_gone());
         };
         match partition.log.append_packed(batch, now.wall_ms) {

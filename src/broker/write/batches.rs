@@ -77,7 +77,7 @@ impl<F: Fs> Store<F> {
         head: &BatchHead,
         now: Now,
     ) {
-        if let Some(partition) = self.logs.partitions.get_mut(key) {
+        if let Some(partition) = self.logs.partitions.existing_mut(key) {
             partition.log.await_batch(head, now.wall_ms);
         }
     }
@@ -101,7 +101,7 @@ impl<F: Fs> Store<F> {
         let partition = self
             .logs
             .partitions
-            .get(key)
+            .existing(key)
             .ok_or_else(errors::topic_is_gone)?;
         let id = partition.topic;
         if must_upgrade {
@@ -116,7 +116,7 @@ impl<F: Fs> Store<F> {
             self.restore_topic(id)?;
         }
         self.add_append(key, now)?;
-        let Some(partition) = self.logs.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.existing_mut(key) else {
             return Err(errors::topic_is_gone().into());
         };
         let is_stamped = partition.log.config().timestamp_type == TimestampType::LogAppendTime;
@@ -170,7 +170,7 @@ impl<F: Fs> Store<F> {
         let partition = self
             .logs
             .partitions
-            .get(key)
+            .existing(key)
             .ok_or_else(errors::topic_is_gone)?;
         if partition.log.config().record_version == Layout::V3 || partition.log.is_read_only() {
             return Ok(false);
@@ -211,12 +211,12 @@ impl<F: Fs> Store<F> {
         let partition = self
             .logs
             .partitions
-            .get(key)
+            .existing(key)
             .ok_or_else(errors::topic_is_gone)?;
         let layout = partition.log.config().record_version;
         let head = announced(topic, layout, count, batch)?;
         let bytes_max = self.unpacked_bytes_max();
-        let Some(partition) = self.logs.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.existing_mut(key) else {
             return Err(errors::topic_is_gone());
         };
         let log = &mut partition.log;

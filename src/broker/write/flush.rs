@@ -152,6 +152,7 @@ impl<F: Fs> Store<F> {
     }
 
     fn flush_partition(&mut self, key: PartitionKey, clock: &dyn Clock) {
+        // The topic may have been deleted after this turn's appends to it.
         let Some(partition) = self.logs.partitions.get_mut(key) else {
             return;
         };
@@ -164,7 +165,7 @@ impl<F: Fs> Store<F> {
             self.schedule_sync(key, clock);
         }
         self.publish(key);
-        let Some(partition) = self.logs.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.existing_mut(key) else {
             return;
         };
         if partition.log.has_failed() {
@@ -179,7 +180,7 @@ impl<F: Fs> Store<F> {
 
     /// Whether this flush acknowledges only durable records of the partition.
     fn must_sync(&self, key: PartitionKey) -> bool {
-        let Some(partition) = self.logs.partitions.get(key) else {
+        let Some(partition) = self.logs.partitions.existing(key) else {
             return false;
         };
         let Some(topic) = self.logs.topics.get(partition.topic) else {
@@ -200,7 +201,7 @@ impl<F: Fs> Store<F> {
 
     /// Schedules the sync of a partition that has unsynced records, unless one is scheduled.
     fn schedule_sync(&mut self, key: PartitionKey, clock: &dyn Clock) {
-        let Some(partition) = self.logs.partitions.get(key) else {
+        let Some(partition) = self.logs.partitions.existing(key) else {
             return;
         };
         if !partition.log.is_dirty() || self.logs.durability.due.get(&key).is_some() {

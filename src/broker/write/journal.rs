@@ -131,7 +131,7 @@ impl<F: Fs> Store<F> {
             *due = Duration::ZERO;
         }
         for &key in &written {
-            if let Some(partition) = self.logs.partitions.get_mut(key) {
+            if let Some(partition) = self.logs.partitions.existing_mut(key) {
                 partition.log.note_journaled();
             }
         }

@@ -21,7 +21,7 @@ impl<F: Fs> Store<F> {
         }
         // Reopening truncates refused records, which a journal entry could bring back over newer ones.
         let mut must_wait = !self.try_close_journal(now.mono);
-        let Some(partition) = self.logs.partitions.get_mut(key) else {
+        let Some(partition) = self.logs.partitions.existing_mut(key) else {
             return;
         };
         let offline = partition.log.check_online().err();

@@ -142,7 +142,7 @@ impl<F: Fs> Store<F> {
         let keys = self.logs.partition_keys(log.topic).to_vec();
         let mut damaged_offset = None;
         for key in keys {
-            let Some(partition) = self.logs.partitions.get(key) else {
+            let Some(partition) = self.logs.partitions.existing(key) else {
                 continue;
             };
             let mut offset = partition.log.log_start_offset();

@@ -262,7 +262,7 @@ impl Retention {
     ) -> u64 {
         let mut losses = Losses::default();
         for &key in keys {
-            if let Some(partition) = logs.partitions.get_mut(key)
+            if let Some(partition) = logs.partitions.existing_mut(key)
                 && !partition.log.is_offline()
                 && let Err(error) = partition.log.preview(settings, at_ms, &mut losses)
             {
