@@ -29,6 +29,9 @@ impl<F: Fs> Broker<F> {
                 );
             }
         }
+        for partition in store.logs.partitions.iter() {
+            partition.log.check_invariants();
+        }
         store.readers.waiters.fetches.check_invariants();
         if store.turn.is_multiple_of(RECOUNT_INTERVAL_TURNS) {
             self.check_store_totals();

@@ -26,7 +26,8 @@
 //!   are this broker's own, and store single records, each of which counts as a batch.
 //! - The *text protocol* (`Line` in names) is the broker's own, which it serves beside Kafka's.
 //!
-//! The engine keeps these invariants, and each has a test:
+//! The engine keeps these invariants, and each has a test. Tests of the broker also check the
+//! segments and marks of every log after each turn (`log/invariants.rs`).
 //!
 //! 1. The base offsets of the segments rise strictly, and equal their file names.
 //! 2. Every segment but the last is *sealed*: it takes no appends, and its index files have no

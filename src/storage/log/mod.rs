@@ -34,6 +34,8 @@ pub(super) mod health;
 pub(super) mod in_use;
 mod index_syncs;
 mod indexes;
+#[cfg(test)]
+mod invariants;
 pub(super) mod journaled;
 pub(super) mod late;
 pub(super) mod marks;
