@@ -1,17 +1,23 @@
 //! The broker: a store of topics and partitions (`store.rs`), and above it the coordinator of groups and transactions (`coordinator/`).
 //!
-//! It is handed requests and the time, and hands back responses; it knows neither protocols nor sockets. A turn of the
-//! event loop uses it in this order:
+//! It gets requests and the time, and returns results. It knows neither protocols nor sockets. In
+//! each turn, the event loop (`net/server/turn.rs`) calls it in this order:
 //!
-//! 1. [`Broker::append`] for each append, [`Broker::handle`] for anything else that was read;
-//! 2. [`Broker::flush`], in every turn: the durability point, shared by all appends of the turn;
-//! 3. [`Broker::verdict`] for each run of appends and [`Broker::commit_error`] for each commit, then [`Broker::end_turn`];
-//! 4. [`Broker::next_ready`] and [`Broker::resume`] for readers that waited, [`Broker::tick`] for background work;
-//! 5. [`Broker::taken`] for what the machine of a consumer without acknowledgements has taken;
-//! 6. sleep until [`Broker::next_deadline`] at the latest.
+//! 1. `Broker::gate`, through which sessions execute their requests as a `Caller` (`caller/`).
+//!    Appends only fill the write buffers.
+//! 2. `Broker::flush_deferring`: the durability point, shared by all appends of the turn (`write/`).
+//! 3. The gate again, through which the waiting sessions ask for the results of that flush.
+//! 4. [`Broker::end_turn`], which discards the results for deleted partitions.
+//! 5. [`Broker::next_ready`], which names the connections whose waiting reads can continue.
+//! 6. [`Broker::tick`], for one slice of background work.
+//! 7. [`Broker::taken`], for records that have reached a consumer that sends no acknowledgements.
+//! 8. [`Broker::next_deadline`], which limits the next poll.
 //!
-//! No OK overtakes its fsync because 2 comes before 3; no reader sees a record before that because a log shows only what
-//! a flush published.
+//! `turn.rs` has these methods. No response overtakes its sync, because 2 comes before 3. No reader
+//! sees a record earlier, because a log shows only what a flush has published.
+//!
+//! [`Broker::append`], [`Broker::handle`], [`Broker::verdict`] and [`Broker::resume`] are for
+//! programs that drive a broker themselves. They check no permissions.
 
 #![forbid(unsafe_code)]
 
