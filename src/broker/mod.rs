@@ -209,7 +209,7 @@ impl<F: Fs> Broker<F> {
                 topic,
                 partitions,
                 ref configs,
-            } => coordinator.create_topic(Some(connection), topic, partitions, configs, now),
+            } => self.create_requested_topic(connection, topic, partitions, configs, now),
             Request::Delete(topic) => {
                 self.security.check_topic_deletion()?;
                 self.coordinator().delete_topic(topic, now).map(done)

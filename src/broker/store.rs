@@ -79,7 +79,9 @@ impl<F: Fs> Store<F> {
     ) -> Result<Outcome, RequestError> {
         let connection = reader.connection;
         let response = match *request {
-            Request::Partitions(name, n) => return self.add_partitions(connection, name, n, now),
+            Request::Partitions(name, n) => {
+                return self.add_partitions(connection, name, n, &[], now);
+            }
             Request::Sync => {
                 self.park_sync(connection);
                 return Ok(Outcome::Parked);

@@ -26,6 +26,51 @@ fn topics(broker: &Broker, args: &str) -> Ended {
 }
 
 #[test]
+fn both_orders_of_the_dead_letter_setup_keep_the_requested_settings() {
+    let broker = Broker::start();
+    let ours = |line: &str| run(&broker, &line.split(' ').collect::<Vec<_>>());
+    let creations: [&dyn Fn(&str) -> Ended; 3] = [
+        &|topic| {
+            ours(&format!(
+                "topics create {topic} -p 3 -c retention.ms=-1 --if-not-exists"
+            ))
+        },
+        &|topic| {
+            run(
+                &broker,
+                &[
+                    "shell",
+                    &format!("CREATE {topic} partitions=3 retention.ms=-1"),
+                ],
+            )
+        },
+        &|topic| {
+            let settings = "--partitions 3 --config retention.ms=-1";
+            topics(
+                &broker,
+                &format!("--create --if-not-exists --topic {topic} {settings}"),
+            )
+        },
+    ];
+    for (number, create) in creations.into_iter().enumerate() {
+        let [first, last] = ["first", "last"].map(|order| format!("{order}{number}"));
+        create(&first).good();
+        for topic in [&first, &last] {
+            let line = format!("queues alter {topic} -c errors.deadletterqueue.topic.name={topic}");
+            assert_eq!(ours(&line).code, 0);
+        }
+        create(&last).good();
+        for topic in [first, last] {
+            let described = topics(&broker, &format!("--describe --topic {topic}")).good();
+            assert!(
+                described.contains("PartitionCount: 3") && described.contains("retention.ms=-1"),
+                "{described}"
+            );
+        }
+    }
+}
+
+#[test]
 fn kafka_topics_has_kafkas_output_and_exit_codes() {
     let broker = Broker::start();
     let create = "--create --topic a.b --partitions 1 --replication-factor 1 --config retention.ms=5 --config cleanup.policy=compact";

@@ -38,7 +38,7 @@ def letters(address):
 
 
 def compare(kafkas, ours):
-    for case in ("marked", "created"):
+    for case in ("marked", "created", "named-first"):
         expect(len(kafkas[case]), 2, f"the number of Kafka's letters in the case {case}")
         expect(ours[case], [with_our_headers(letter) for letter in kafkas[case]], f"the letters in the case {case}")
     # By default, Kafka writes only the headers.

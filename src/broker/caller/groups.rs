@@ -12,7 +12,7 @@ use crate::api::{
     GroupMember, GroupOverview, GroupProgress, GroupState, GroupSummary, Heartbeat, HeartbeatFault,
     HeartbeatReply, Join, MemberAnswer, Membership, RequestError, ResourceType, Target, quoted,
 };
-use crate::auth::Operation::{AlterConfigs, Delete, Describe, Read};
+use crate::auth::Operation::{AlterConfigs, Create, Delete, Describe, Read};
 use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::auth::{Operation, Principal};
 use crate::broker::configs::{Setting, Source};
@@ -537,6 +537,7 @@ impl<F: Fs> Caller<'_, F> {
         validate_only: bool,
     ) -> Result<(), RequestError> {
         let now = self.now();
+        let mut may_create_topic = false;
         if changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC) {
             let configs = &self
                 .view(AlterConfigs, Group(group.as_bytes()))?
@@ -544,6 +545,7 @@ impl<F: Fs> Caller<'_, F> {
                 .configs;
             if let Some(topic) = configs.altered(group, changes)?.get(DEAD_LETTER_TOPIC) {
                 self.check_dead_letter_topic(group, topic)?;
+                may_create_topic = self.may(Create, Topic(topic.as_bytes()));
             }
         }
         let identity = self.identity();
@@ -561,7 +563,7 @@ impl<F: Fs> Caller<'_, F> {
         let before = values_of(self.all_groups().configs.settings(group));
         self.authorize_change(AlterConfigs, Group(group.as_bytes()))?
             .coordinator()
-            .alter_group_configs(group, changes, user, validate_only, now)?;
+            .alter_group_configs(group, changes, user, may_create_topic, validate_only, now)?;
         if !validate_only {
             let observer = self.observer();
             observer

@@ -11,7 +11,7 @@ use crate::api::share::{
     Ack, Jobs, PartitionId, Receipt, SessionKey, ShareFetch, ShareFetched, ShareProgress, Take,
 };
 use crate::api::{ErrorCode, GroupFault, RequestError, Target, quoted};
-use crate::auth::Operation::{Create, Delete, Read, Write};
+use crate::auth::Operation::{Delete, Read, Write};
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::groups::share::PendingTake;
 use crate::broker::{Activity, Broker, Ticket};
@@ -43,9 +43,6 @@ impl<F: Fs> Caller<'_, F> {
         topic: &str,
     ) -> Result<(), RequestError> {
         let broker = self.view(Write, Topic(topic.as_bytes()))?;
-        if broker.store.partition_count(topic.as_bytes()).is_none() {
-            self.check(Create, Topic(topic.as_bytes()))?;
-        }
         broker.groups.shares.topics(group).try_for_each(|source| {
             self.check(Read, Topic(source.as_bytes()))
                 .map_err(|error| RequestError::new(error.code, "a dead-letter topic needs the Read permission on every topic that the group reads"))

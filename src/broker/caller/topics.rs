@@ -119,8 +119,7 @@ impl<F: Fs> Caller<'_, F> {
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
         self.view(Create, Topic(topic))?
-            .store
-            .check_create(topic, partitions, configs)
+            .check_requested_topic(topic, partitions, configs)
     }
 
     pub(crate) fn check_partitions(&self, topic: &[u8], count: u32) -> Result<(), RequestError> {
@@ -169,6 +168,12 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_being_made(&self, topic: &[u8]) -> bool {
         self.if_visible(Topic(topic))
             .is_some_and(|broker| broker.store.is_being_made(topic))
+    }
+
+    /// Whether the topic is being created with its final settings. A dead-letter topic may be a
+    /// placeholder, so a request to create it must wait.
+    pub(crate) fn has_conflicting_creation(&self, topic: &[u8]) -> bool {
+        self.is_being_made(topic) && !self.all_groups().configs.is_dead_letter_topic(topic)
     }
 
     /// As [`Self::partition_count`], with the reason why there is none.

@@ -206,6 +206,7 @@ impl<F: Fs> Coordinator<'_, F> {
         group: &str,
         changes: &[(&str, &str)],
         user: Option<String>,
+        may_create_topic: bool,
         validate_only: bool,
         now: Now,
     ) -> Result<(), RequestError> {
@@ -216,7 +217,7 @@ impl<F: Fs> Coordinator<'_, F> {
             overrides.remove(configs::DEAD_LETTER_SETTER);
             if let Some(topic) = overrides.get(DEAD_LETTER_TOPIC) {
                 self.check_dead_letter_prefix(topic)?;
-                self.prepare_dead_letters(group, topic, validate_only, now)?;
+                self.prepare_dead_letters(group, topic, may_create_topic && !validate_only, now)?;
                 overrides.extend(user.map(|user| (configs::DEAD_LETTER_SETTER.to_owned(), user)));
             }
         }

@@ -29,7 +29,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .map(drop)
     }
 
-    /// CREATE.
+    /// Creates a topic that does not exist.
     pub(in crate::broker) fn create_topic(
         &mut self,
         connection: Option<ConnectionId>,

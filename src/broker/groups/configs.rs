@@ -102,6 +102,11 @@ impl GroupConfigs {
         self.of(group).get(DEAD_LETTER_TOPIC).map(String::as_str)
     }
 
+    pub(in crate::broker) fn is_dead_letter_topic(&self, topic: &[u8]) -> bool {
+        let mut topics = self.groups().filter_map(|it| self.dead_letter_topic(it));
+        topics.any(|named| named.as_bytes() == topic)
+    }
+
     /// The queue whose replayed dead letters the group remembers. Such a group does not expire, because they can outlast it.
     pub(in crate::broker) fn replayed_queue<'g>(&self, group: &'g [u8]) -> Option<&'g str> {
         let name = str::from_utf8(group).ok()?;

@@ -297,7 +297,7 @@ fn group_configs_are_checked_and_durable_under_any_fsync() {
     let mut alter = |name, value| {
         rig.broker
             .coordinator()
-            .alter_group_configs("g", &[(name, value)], None, false, rig.clock.now())
+            .alter_group_configs("g", &[(name, value)], None, true, false, rig.clock.now())
             .is_ok()
     };
     assert!(alter(SESSION, "2s"));

@@ -151,12 +151,13 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    /// PARTITIONS.
+    /// PARTITIONS. The caller has checked `configs`, which take effect only with the new partitions.
     pub(in crate::broker) fn add_partitions(
         &mut self,
         connection: ConnectionId,
         name: &[u8],
         count: u32,
+        configs: &[(&str, &str)],
         now: Now,
     ) -> Result<Outcome, RequestError> {
         check_own_name(name)?;
@@ -171,7 +172,11 @@ impl<F: Fs> Store<F> {
             )));
         }
         self.check_limits(&name, count, from)?;
-        let overrides = topic.overrides.clone();
+        let overrides = topic.overrides.altered(configs)?;
+        if overrides != topic.overrides {
+            self.allow_settings(&overrides)?;
+            self.warn_of_codec(&name, &overrides);
+        }
         let file = topic_file((&name, topic.uuid), count, &overrides);
         let fits_turn = self.fits_turn(count - from);
         let begun = self.logs.data_dir.begin_partitions(&file, from);
@@ -198,7 +203,8 @@ impl<F: Fs> Store<F> {
             .and_then(|()| self.logs.data_dir.sync_root())
             .and_then(|()| self.open_new_logs(&name, from..count, &overrides, now));
         let logs = logs.inspect_err(|_| self.take_back_change(id));
-        self.register_partitions(id, from, logs.map_err(|error| errors::of_system(&error))?);
+        let logs = logs.map_err(|error| errors::of_system(&error))?;
+        self.register_partitions(id, from, logs, overrides, now);
         Ok(Outcome::Reply(Response::Done))
     }
 
@@ -208,7 +214,12 @@ impl<F: Fs> Store<F> {
         id: TopicId,
         from: u32,
         logs: Vec<Log<F>>,
+        overrides: Overrides,
+        now: Now,
     ) {
+        if (self.logs.topics.get(id)).is_some_and(|topic| topic.overrides != overrides) {
+            self.put_in_force(id, overrides, false, now);
+        }
         let mut positions = Vec::new();
         for (number, log) in (from..).zip(logs) {
             let offset = log.log_start_offset();

@@ -194,7 +194,9 @@ impl<F: Fs> Store<F> {
                 self.register_topic(&file, making.overrides, making.logs, now);
                 log::info!("created topic={} partitions={}", file.name, file.partitions);
             }
-            Some((id, from)) => self.register_partitions(id, from, making.logs),
+            Some((id, from)) => {
+                self.register_partitions(id, from, making.logs, making.overrides, now);
+            }
         }
         if let Some(connection) = making.connection {
             self.readers.waiters.wake_one(connection);

@@ -46,7 +46,11 @@ impl<F: Fs> Store<F> {
     }
 
     /// Whether a topic's overrides may change from `old` to `new`. Lists that do not grow are accepted even above their limit.
-    fn check_overrides(&self, old: &Overrides, new: &Overrides) -> Result<(), RequestError> {
+    pub(super) fn check_overrides(
+        &self,
+        old: &Overrides,
+        new: &Overrides,
+    ) -> Result<(), RequestError> {
         self.logs.in_force(Some(new)).check()?;
         let more = new.text_bytes().saturating_sub(old.text_bytes());
         if more == 0 {

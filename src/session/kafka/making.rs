@@ -62,7 +62,8 @@ pub(super) fn create_topics<F: Fs>(
 ) -> Step<F> {
     // A topic that is being created is reported as existing at once.
     let names = request.topics.iter().map(|topic| topic.name);
-    if context.has_busy_topic(names.filter(|name| !context.caller.is_being_made(name.as_bytes()))) {
+    let names = names.filter(|name| !context.caller.has_conflicting_creation(name.as_bytes()));
+    if context.has_busy_topic(names) {
         return Step::Retry(Event::NextTurn);
     }
     let topics = unique(&request.topics, |topic| topic.name);
@@ -207,7 +208,7 @@ impl Wanted {
     ) -> Result<Option<()>, RequestError> {
         let topic = self.name.as_bytes();
         let request = match self.growth.as_ref().map_err(RequestError::clone)? {
-            Growth::Topic { .. } if caller.is_being_made(topic) => {
+            Growth::Topic { .. } if caller.has_conflicting_creation(topic) => {
                 let message = format!("topic {} is already being created", self.name);
                 return Err(RequestError::new(Word::TopicExists, message));
             }
@@ -246,7 +247,7 @@ impl Wanted {
             Ok(Growth::Topic { partitions, .. }) => *partitions,
             _ => None,
         };
-        let count = caller.partition_count(self.name.as_bytes()).or(wanted);
+        let count = wanted.or_else(|| caller.partition_count(self.name.as_bytes()));
         count.unwrap_or_else(|| caller.defaults().partitions())
     }
 }

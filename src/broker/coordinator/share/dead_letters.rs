@@ -15,11 +15,12 @@ use crate::broker::groups::share::spans::{ShareId, Span};
 use crate::format::{self, Layout};
 use crate::fs::Fs;
 use crate::record::{Isolation, StoredRecord};
-use crate::storage::Error;
+use crate::storage::{Error, LogConfig};
 use crate::work::{self, Budget};
 
 /// A new dead-letter topic must keep every record with its headers, whatever the broker's defaults.
-const TOPIC_CONFIGS: [(&str, &str); 2] = [("cleanup.policy", "delete"), ("record.version", "3")];
+pub(super) const TOPIC_CONFIGS: [(&str, &str); 2] =
+    [("cleanup.policy", "delete"), ("record.version", "3")];
 
 /// The records that are copied between two checks of the work budget, and the bytes of one read.
 const STEP_RECORDS: i64 = 32;
@@ -49,38 +50,31 @@ impl<F: Fs> Coordinator<'_, F> {
         ))
     }
 
-    /// Checks the topic for a group's dead letters, and creates it if necessary.
+    /// Checks the topic for a group's dead letters. A missing one is created if `may_create` and the
+    /// broker's settings allow it; otherwise, failed records wait for it.
     pub(in crate::broker) fn prepare_dead_letters(
         &mut self,
         group: &str,
         topic: &str,
-        validate_only: bool,
+        may_create: bool,
         now: Now,
     ) -> Result<(), RequestError> {
-        let invalid = |problem: &str| {
-            Err(RequestError::new(
-                ErrorCode::InvalidConfig,
-                format!("{DEAD_LETTER_TOPIC}={topic} {problem}"),
-            ))
-        };
         if !self.groups.shares.in_topic(group, topic).is_empty() {
-            return invalid("names a topic that the group reads; choose another");
+            return Err(RequestError::new(
+                ErrorCode::InvalidConfig,
+                format!(
+                    "{DEAD_LETTER_TOPIC}={topic} names a topic that the group reads; choose another"
+                ),
+            ));
         }
-        let may_create = self.store.logs.in_force(None).creates_dead_letter_topics();
+        let creates = may_create && self.store.logs.in_force(None).creates_dead_letter_topics();
         let first = self.store.logs.partition_key(topic, 0);
-        match first.and_then(|key| Some(self.store.logs.log(key)?.config())) {
-            Some(config) if config.cleanup.compacts() || config.record_version == Layout::V1 => {
-                invalid(
-                    "names a topic that cannot keep every dead letter; choose one with cleanup.policy=delete and record.version=3",
-                )
-            }
-            None if !may_create => {
-                invalid("names no topic, and auto.create.topics.enable is false; create it first")
-            }
-            None if !validate_only && !self.store.is_being_made(topic.as_bytes()) => {
+        match first.and_then(|key| self.store.logs.log(key)) {
+            Some(log) => check_keeps_dead_letters(topic, log.config()),
+            None if creates && !self.store.is_being_made(topic.as_bytes()) => {
                 self.create_aside(topic.as_bytes(), &TOPIC_CONFIGS, now)
             }
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 
@@ -160,7 +154,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let topic = self.groups.configs.dead_letter_topic(&source.group);
         let topic = topic.ok_or_else(errors::topic_is_gone)?.to_owned();
         self.check_setter(source, &topic)?;
-        self.prepare_dead_letters(&source.group, &topic, false, now)?;
+        self.prepare_dead_letters(&source.group, &topic, true, now)?;
         let (_, found) = self.store.logs.find_topic(topic.as_bytes())?;
         let partitions = found.partition_count();
         let target = Target {
@@ -265,6 +259,22 @@ impl<F: Fs> Coordinator<'_, F> {
             self.groups.shares.finish(id, offsets);
         }
     }
+}
+
+pub(super) fn check_keeps_dead_letters(
+    topic: &str,
+    config: &LogConfig,
+) -> Result<(), RequestError> {
+    if !config.cleanup.compacts() && config.record_version != Layout::V1 {
+        return Ok(());
+    }
+    Err(RequestError::new(
+        ErrorCode::InvalidConfig,
+        format!(
+            "the dead-letter topic {topic} must keep every record, so it needs \
+             cleanup.policy=delete and record.version=3"
+        ),
+    ))
 }
 
 fn describe(source: &SharePartition, offsets: &Range<i64>) -> String {

@@ -4,4 +4,5 @@ mod acknowledge;
 mod acquire;
 mod dead_letters;
 mod offsets;
+mod placeholder;
 mod retention;

@@ -267,6 +267,26 @@ fn dead_letters_wait_while_their_setter_lacks_a_permission() {
 }
 
 #[test]
+fn only_a_user_with_create_makes_or_defines_a_dead_letter_topic() {
+    const NAME: &str = "QUEUE g errors.deadletterqueue.topic.name=dead";
+    const CREATE: &str = "CREATE dead partitions=3 retention.ms=-1";
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann all group literal g * acl allow User:ann write topic literal dead *").await;
+        let mut ann = sim.text_user("ann").await;
+        ann.listing(NAME).await.unwrap();
+        let missing = root.listing("OFFSETS dead").await.unwrap_err();
+        assert!(missing.has_code("UNKNOWN_TOPIC"));
+        root.listing(NAME).await.unwrap();
+        let refused = ann.listing(CREATE).await.unwrap_err();
+        assert!(refused.has_code("NOT_AUTHORIZED"));
+        root.must("SECURITY acl allow User:ann create topic literal dead *")
+            .await;
+        ann.must(CREATE).await;
+        assert_eq!(root.listing("OFFSETS dead").await.unwrap().len(), 3);
+    });
+}
+
+#[test]
 fn a_share_request_by_id_does_not_name_a_hidden_topic() {
     scenario(async |sim, mut root| {
         root.must("CREATE secret").await;

@@ -12,7 +12,7 @@ SERVERS = {"bootstrap.servers": sys.argv[1]}
 MARK = {"errors.deadletterqueue.group.enable": "true"}
 COPY = {"errors.deadletterqueue.copy.record.enable": "true"}
 # The settings of the dead-letter topic, or None if the broker has to create it, and those of the group.
-CASES = {"marked": (MARK, COPY), "created": (None, COPY), "uncopied": (MARK, {}), "unmarked": ({}, COPY)}
+CASES = {"marked": (MARK, COPY), "created": (None, COPY), "uncopied": (MARK, {}), "named-first": (MARK, COPY), "unmarked": ({}, COPY)}
 
 admin = AdminClient(SERVERS)
 
@@ -69,9 +69,13 @@ def read(topic, count):
 alter(ResourceType.BROKER, str(node), {"errors.deadletterqueue.auto.create.topics.enable": "true", "errors.deadletterqueue.topic.name.prefix": "dead."})
 for case, (of_topic, of_group) in CASES.items():
     topics = [NewTopic(case, 3)] + ([] if of_topic is None else [NewTopic(f"dead.{case}", 2, config=of_topic)])
-    wait(admin.create_topics(topics))
+    if case != "named-first":
+        wait(admin.create_topics(topics))
     limits = {"share.auto.offset.reset": "earliest", "share.delivery.count.limit": "2"}
     alter(ResourceType.GROUP, case, {"errors.deadletterqueue.topic.name": f"dead.{case}", **limits, **of_group})
+    if case == "named-first":
+        wait(admin.create_topics(topics, validate_only=True))
+        wait(admin.create_topics(topics))
 with ThreadPoolExecutor(len(CASES)) as pool:
     list(pool.map(fail_jobs, CASES))
 # The last case may have no letters. Its jobs failed together with those whose letters are awaited before it.
