@@ -125,6 +125,10 @@ pub(super) fn of_system(error: &Error) -> RequestError {
         Error::Io { source, .. } if source.kind() == io::ErrorKind::FileTooLarge => {
             "raise the limit of file sizes (ulimit -f), or set segment.bytes below it"
         }
+        Error::Io { source, .. } if source.kind() == io::ErrorKind::OutOfMemory => {
+            "the broker is out of memory or address space: raise its limits (memory, ulimit -v, \
+             vm.max_map_count), or use fewer partitions"
+        }
         _ => "check the disk and the broker's log",
     };
     RequestError::new(code, format!("{error}; {remedy}"))

@@ -23,7 +23,7 @@ use crate::broker::transactions::Transactions;
 use crate::broker::upkeep::Upkeep;
 use crate::broker::write::journal::Journaling;
 use crate::broker::{Broker, Purpose, Settings, errors, is_internal};
-use crate::clock::Clock;
+use crate::clock::{Clock, Warnings};
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
 use crate::storage::journal::Replayed;
@@ -83,6 +83,7 @@ impl<F: Fs> Broker<F> {
             making: VecDeque::new(),
             makings: 0,
             made_in_turn: 0,
+            creation_warnings: Warnings::default(),
             grown: Vec::new(),
             reserves_schemas: false,
             defaults_by_source,

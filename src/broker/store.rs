@@ -24,6 +24,7 @@ use super::write::route::LastTarget;
 use super::{Outcome, Resumed};
 use crate::api::{ConnectionId, Now, Request, RequestError, Response};
 use crate::broker::configs::Defaults;
+use crate::clock::Warnings;
 use crate::fs::Fs;
 
 /// It never calls the coordinator.
@@ -42,6 +43,7 @@ pub(super) struct Store<F: Fs> {
     pub(super) makings: u64,
     /// The partitions that were created without delay in this turn.
     pub(super) made_in_turn: u32,
+    pub(super) creation_warnings: Warnings,
     /// Topics with new partitions, until the coordinator has rebalanced their consumers.
     pub(super) grown: Vec<(String, Range<u32>)>,
     /// Whether the built-in registry takes changes, so that a new `_schemas` belongs to it.

@@ -378,6 +378,37 @@ fn ten_thousand_idle_connections_take_less_than_100_mib() {
     assert!(held < 100 << 20, "{held} bytes are resident");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_creation_without_address_space_names_and_logs_the_cause() {
+    for request in [
+        "CREATE t partitions=16",
+        "CREATE t partitions=50",
+        "PARTITIONS small 16",
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = Command::new("sh");
+        // Each partition maps two indexes of 500 MB, and the limit is 8 GB.
+        command
+            .args(["-c", "ulimit -v 8000000; exec \"$0\" \"$@\"", BINARY])
+            .args(["--config", "segment.index.bytes=500000000"]);
+        let server = Server::start_command(command, &dir.path().join("data"));
+        let mut client = server.client();
+        assert_eq!(client.ask("CREATE small"), "OK");
+        let refusal = client.ask(request);
+        assert!(
+            refusal.contains("out of memory or address space"),
+            "{refusal}"
+        );
+        let until = Instant::now() + PATIENCE;
+        while !server.log().contains("out of memory or address space") {
+            assert!(Instant::now() < until, "{}", server.log());
+            pause();
+        }
+        assert_eq!(client.ask("PUT small x"), "OK 0 0");
+    }
+}
+
 #[test]
 fn a_limit_of_file_sizes_refuses_an_append_in_words() {
     let dir = tempfile::tempdir().unwrap();

@@ -184,7 +184,7 @@ impl<F: Fs> Store<F> {
             if matches!(error, CreateError::Storage(_)) {
                 self.take_back_change(id);
             }
-            errors::of_creation(&name, &error)
+            self.log_failed_creation(&name, errors::of_creation(&name, &error))
         })?;
         if !fits_turn {
             return Ok(self.make_slowly(
@@ -203,7 +203,8 @@ impl<F: Fs> Store<F> {
             .and_then(|()| self.logs.data_dir.sync_root())
             .and_then(|()| self.open_new_logs(&name, from..count, &overrides, now));
         let logs = logs.inspect_err(|_| self.take_back_change(id));
-        let logs = logs.map_err(|error| errors::of_system(&error))?;
+        let logs =
+            logs.map_err(|error| self.log_failed_creation(&name, errors::of_system(&error)))?;
         self.register_partitions(id, from, logs, overrides, now);
         Ok(Outcome::Reply(Response::Done))
     }

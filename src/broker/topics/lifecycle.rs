@@ -78,7 +78,18 @@ impl<F: Fs> Store<F> {
         }
         let response = errors::of_creation(name, error);
         self.logs.note_refusal(None, &response);
-        response
+        self.log_failed_creation(name, response)
+    }
+
+    /// Logs why a topic or its new partitions could not be created, and returns that error.
+    pub(super) fn log_failed_creation(&mut self, name: &str, error: RequestError) -> RequestError {
+        if self.creation_warnings.is_due(self.logs.turn_start) {
+            log::warn!(
+                "cannot create partitions of topic={name}: {}",
+                error.message
+            );
+        }
+        error
     }
 
     /// Removes the files of a topic that could not be opened, so that the next start does not find it.
@@ -105,7 +116,8 @@ impl<F: Fs> Store<F> {
         created.map_err(|error| self.refuse_creation(name, &error))?;
         let opened = self.open_new_logs(name, 0..partitions, &overrides, now);
         let opened = opened.inspect_err(|_| self.take_back_creation(name));
-        let logs = opened.map_err(|error| errors::of_system(&error))?;
+        let logs =
+            opened.map_err(|error| self.log_failed_creation(name, errors::of_system(&error)))?;
         log::info!("created topic={name} partitions={partitions}");
         Ok(self.register_topic(&file, overrides, logs, now))
     }

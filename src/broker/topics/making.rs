@@ -212,7 +212,10 @@ impl<F: Fs> Store<F> {
             Some((id, _)) => self.take_back_change(id),
         }
         match making.connection {
-            Some(connection) => self.readers.waiters.end_one(connection, error),
+            Some(connection) => {
+                let error = self.log_failed_creation(&name, error);
+                self.readers.waiters.end_one(connection, error);
+            }
             None => log::warn!("topic={name} was not created: {}", error.message),
         }
     }
