@@ -57,11 +57,16 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     if args.decodes_any() {
         run.decoder = Some(Decoder::new(args.connect.endpoint()?));
     }
+    let started = run.heard;
     let done = match (&args.group, &args.queue) {
         (Some(group), _) => run.group(group),
         (_, Some(queue)) => run.queue(queue),
         _ => run.assigned(),
     };
+    if done.is_ok() && run.heard == started && args.timeout.is_some() && !args.waits() {
+        run.progress
+            .tell("there is no record to read; --timeout waits for one with --follow");
+    }
     let finished = run.finish(done.is_ok());
     match done.and(finished) {
         Err(Stop::Failed(failure)) => Err(failure),
@@ -217,7 +222,7 @@ impl<'a> Run<'a> {
                 }
             }
             // Without --follow, a table collects its sample from several polls.
-            if self.args.follow || !self.out.is_empty() {
+            if self.args.waits() || !self.out.is_empty() {
                 self.flush()?;
             }
             if self.left == Some(0) {
@@ -226,7 +231,7 @@ impl<'a> Run<'a> {
             // Whoever is out of patience looks once more: the record may be in a partition that is new.
             let is_idle = records.is_some_and(|records| records.is_empty());
             let is_late = is_idle && self.check_patience().is_err();
-            if self.args.follow && (is_late || counted.elapsed() > PARTITIONS_POLL) {
+            if self.args.waits() && (is_late || counted.elapsed() > PARTITIONS_POLL) {
                 let added = self.add_partitions(&mut admin, &mut consumer, &mut parts);
                 self.or_again(added)?;
                 counted = Instant::now();
@@ -235,7 +240,7 @@ impl<'a> Run<'a> {
             if is_idle && !parts.is_empty() {
                 self.check_patience()?;
             }
-            let may_end = if self.args.follow {
+            let may_end = if self.args.waits() {
                 self.window.is_over()
             } else {
                 is_idle && is_answered
@@ -290,7 +295,7 @@ impl<'a> Run<'a> {
             }
             if offline.contains(&ends.partition) {
                 // A run without an end reads it when it is back, and its first poll reports it. Any other run skips it.
-                if args.follow && args.to.is_none() {
+                if args.waits() && args.to.is_none() {
                     let start = from.lower_bound(ends.earliest, ends.latest);
                     parts.insert(ends.partition, Part { start, end: None });
                 } else {
@@ -309,7 +314,7 @@ impl<'a> Run<'a> {
         let starts = self.resolve(admin, &online, from)?;
         for ((ends, start), stop) in online.iter().zip(starts).zip(stops) {
             let end = match args.to {
-                None if args.follow => None,
+                None if args.waits() => None,
                 // It may be one that does not exist yet.
                 Some(OffsetSpec::Offset(to)) if args.follow => Some(to),
                 Some(OffsetSpec::Offset(to)) => Some(to.min(ends.latest)),

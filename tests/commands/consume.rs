@@ -177,6 +177,48 @@ fn a_time_out_is_exit_code_1_and_what_came_before_is_printed() {
 }
 
 #[test]
+fn a_count_from_latest_with_a_timeout_waits_for_a_new_record() {
+    let broker = filled(2, 1);
+    let next = ["consume", "t", "--from=latest", "--count=1", "--timeout"];
+    let late = run(&broker, &[&next[..], &["100ms"]].concat());
+    assert_eq!(
+        (late.code, late.err.as_str()),
+        (1, "mini-broker: no record arrived for 100 ms\n")
+    );
+    let mut child = spawn(&broker, &[&next[..], &["1m"]].concat());
+    // Records that precede its start do not count.
+    while child.try_wait().unwrap().is_none() {
+        run_with_input(&broker, &["produce", "t/1"], b"new\n").good();
+    }
+    assert_eq!(ended(child).good(), "new\n");
+}
+
+#[test]
+fn other_forms_with_a_timeout_end_at_once_and_name_follow_if_they_read_nothing() {
+    let broker = filled(1, 1);
+    for (flags, has_read) in [
+        ("--count 5", true),
+        ("--from latest", false),
+        ("--from 1 --count 1", false),
+        ("--from latest --to latest --count 1", false),
+        ("--from latest --count 1 --group late", false),
+        ("--from latest --count 1 --queue later", false),
+        ("--group g", true),
+        ("--group g", false),
+        ("--queue q --exec true", true),
+        ("--queue q --exec true", false),
+    ] {
+        let line = format!("consume t --timeout 1m {flags}");
+        let result = run(&broker, &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(
+            (result.code, result.err.contains("with --follow")),
+            (0, !has_read),
+            "{flags}: {result:?}"
+        );
+    }
+}
+
+#[test]
 fn a_partition_that_is_added_is_read_before_the_time_is_over() {
     let broker = filled(1, 1);
     let follow = ["consume", "t", "--follow", "--timeout", "2500"];

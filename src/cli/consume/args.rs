@@ -34,7 +34,7 @@ pub struct Args {
     #[arg(short, long)]
     pub(super) follow: bool,
 
-    /// Exit with 1 if no record arrives for this long, such as 5s; a bare number is milliseconds
+    /// Exit with 1 if no record arrives for this long, such as 5s; a bare number is milliseconds. Waiting for new records needs --follow, or `--from latest --count N` without a group or queue
     #[arg(long, value_name = "DURATION", value_parser = online::milliseconds)]
     pub(super) timeout: Option<u64>,
 
@@ -171,6 +171,14 @@ impl Args {
             return Ok(());
         };
         Err(Failure::Usage(reason.to_owned()))
+    }
+
+    /// Whether to wait for new records at the end of the topic. Scripts drain topics with
+    /// `--timeout`, so it waits without `--follow` only where nothing else could be printed.
+    pub(super) fn waits(&self) -> bool {
+        let wants_next = self.from == Some(OffsetSpec::Latest) && self.count.is_some();
+        let is_plain = self.to.is_none() && self.group.is_none() && self.queue.is_none();
+        self.follow || wants_next && is_plain && self.timeout.is_some()
     }
 
     /// Whether the output or the filter needs this part decoded.
