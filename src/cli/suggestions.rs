@@ -13,25 +13,32 @@ use super::online::{self, Connect};
 
 const TYPOS_MAX: usize = 2;
 
-/// Subcommands of other programs, and ours. They are no aliases, because flags such as rpk's `-n` and `-f` have other meanings.
+const TOP: &[&str] = &["mini-broker"];
+const TOP_OR_TOPICS: &[&str] = &["mini-broker", "topics"];
+const TOP_OR_GROUPS: &[&str] = &["mini-broker", "groups", "queues"];
+
+/// Subcommands of other programs: the parents under which they apply, their names, and our command.
+/// They are no aliases, because flags such as rpk's `-n` and `-f` have other meanings.
 #[rustfmt::skip]
-const FOREIGN_COMMANDS: &[(&[&str], &str)] = &[
-    (&["start", "up", "server", "broker"], "serve"),
-    (&["produce", "producer", "publish", "pub", "put", "send", "write"], "produce TOPIC"),
-    (&["consume", "consumer", "subscribe", "sub", "read", "tail", "cat"], "consume TOPIC [--follow] [--count N]"),
-    (&["count"], "consume TOPIC --json | wc -l"),
-    (&["copy", "cp"], "consume SOURCE --json | mini-broker produce TARGET --json"),
-    (&["search", "find", "grep", "filter"], "consume TOPIC --filter FILTER"),
-    (&["export"], "consume TOPIC --as csv"),
-    (&["health", "info", "ping", "stats", "cluster"], "status"),
-    (&["explain", "why", "diagnose", "doctor"], "explain [GROUP|TOPIC]"),
-    (&["add-partitions"], "topics alter TOPIC --partitions TOTAL"),
-    (&["alter-config", "config", "configs"], "topics alter TOPIC --config NAME=VALUE"),
-    (&["trim-prefix", "truncate"], "topics trim TOPIC --before OFFSET"),
-    (&["purge", "empty", "clear"], "topics trim TOPIC --before latest"),
-    (&["consumer-groups", "lag", "offsets"], "groups describe GROUP"),
-    (&["seek", "reset-offsets"], "groups reset GROUP"),
-    (&["registry", "subjects"], "schemas list"),
+const FOREIGN_COMMANDS: &[(&[&str], &[&str], &str)] = &[
+    (TOP, &["start", "up", "server", "broker"], "serve"),
+    (TOP_OR_TOPICS, &["produce", "producer", "publish", "pub", "put", "send", "write"], "produce TOPIC"),
+    (TOP_OR_TOPICS, &["consume", "consumer", "subscribe", "sub", "read", "tail", "cat"], "consume TOPIC [--follow] [--count N]"),
+    (TOP_OR_TOPICS, &["count"], "consume TOPIC --json | wc -l"),
+    (TOP_OR_TOPICS, &["copy", "cp"], "consume SOURCE --json | mini-broker produce TARGET --json"),
+    (TOP_OR_TOPICS, &["search", "find", "grep", "filter"], "consume TOPIC --filter FILTER"),
+    (TOP_OR_TOPICS, &["export"], "consume TOPIC --as csv"),
+    (TOP, &["health", "info", "ping", "stats", "cluster"], "status"),
+    (&["mini-broker", "topics", "groups", "queues"], &["explain", "why", "diagnose", "doctor"], "explain [GROUP|TOPIC]"),
+    (TOP_OR_TOPICS, &["add-partitions"], "topics alter TOPIC --partitions TOTAL"),
+    (TOP_OR_TOPICS, &["alter-config", "config", "configs"], "topics alter TOPIC --config NAME=VALUE"),
+    (&["groups"], &["alter-config"], "groups alter GROUP --config NAME=VALUE"),
+    (&["queues"], &["alter-config", "configs"], "queues alter QUEUE --config NAME=VALUE"),
+    (&["topics"], &["trim-prefix", "truncate"], "topics trim TOPIC --before OFFSET"),
+    (&["topics"], &["purge", "empty", "clear"], "topics trim TOPIC --before latest"),
+    (TOP_OR_GROUPS, &["consumer-groups", "lag", "offsets"], "groups describe GROUP"),
+    (TOP_OR_GROUPS, &["seek", "reset-offsets"], "groups reset GROUP"),
+    (TOP, &["registry", "subjects"], "schemas list"),
 ];
 
 /// Flags of other programs: our command, their flags, and what to write instead.
@@ -42,6 +49,11 @@ const FOREIGN_FLAGS: &[(&str, &[&str], &str)] = &[
     ("consume", &["-e"], "leave it out; consume stops at the end unless it has `--follow`"),
     ("consume", &["--grep"], "`--filter 'value contains TEXT'` prints the records that match"),
     ("consume", &["-Z"], "`--json` shows null keys and values"),
+    ("consume", &["--print-keys", "--print-key"], "`--as tsv` or `--json` prints the keys"),
+    ("consume", &["--property"], "`--as tsv`, `--json` or `--format TEXT` prints keys and other fields"),
+    ("produce", &["--property"], "`--key-separator TEXT` or `--json` reads keys"),
+    ("alter", &["--add-config"], "`--config NAME=VALUE` changes a setting"),
+    ("alter", &["--delete-config"], "`--config NAME=default` removes a setting"),
     ("produce", &["-c"], "limit the input with `head -n N`"),
     ("produce", &["-e"], "leave it out; produce stops at the end of its input"),
     ("produce", &["-Z"], r#"with `--json`, the line {"key":"KEY","value":null} stores a tombstone"#),
@@ -103,10 +115,10 @@ fn for_subcommand(parent: &clap::Command, found: &str) -> String {
     let own = |name: &str| format!("{path} {name}");
     let foreign = || {
         let mut rows = FOREIGN_COMMANDS.iter();
-        let (_, ours) = rows.find(|(words, _)| words.contains(&found))?;
-        // Whoever purges a queue or a group does not mean the topic, which others read too.
-        let is_in_scope = parent.get_name() == "topics" || !ours.starts_with("topics trim");
-        is_in_scope.then(|| format!("mini-broker {ours}"))
+        let (.., ours) = rows.find(|(parents, words, _)| {
+            parents.contains(&parent.get_name()) && words.contains(&found)
+        })?;
+        Some(format!("mini-broker {ours}"))
     };
     let nested = || {
         parent.get_subcommands().find_map(|command| {
