@@ -168,7 +168,7 @@ pub(crate) const GROUP_CONFIGS: StateLimit = StateLimit {
     what: "groups with configs",
     max: 10_000,
     unit_bytes: 1000,
-    remedy: "look for unused ones in `kafka-configs --describe --entity-type groups`",
+    remedy: "even a deleted group counts until all its configs are `default`; `mini-broker groups configs GROUP` shows them",
 };
 
 pub(crate) const CONSUME_GROUP_TOPICS: StateLimit = StateLimit {

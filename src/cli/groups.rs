@@ -14,9 +14,11 @@ use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted, quoted};
 use crate::auth::shell_command;
 use crate::client::{Admin, Committed, Error};
 
+use super::failure::failed;
 use super::online::{self, Cell, Connect, Listing, ignore_if};
 use super::preview::{WITHOUT_DRY_RUN, end_preview};
-use super::queues::counts;
+use super::queues::{counts, warn_of_missing_dead_letter_topic};
+use super::suggestions::did_you_mean;
 use super::target::{parse_target, select_partition, skip_offline};
 use super::{Failure, say, start_words};
 
@@ -51,7 +53,7 @@ enum Action {
         #[command(flatten)]
         listing: Listing,
     },
-    /// Print a line for each partition: topic, partition, committed offset, latest, lag, owner; for a queue also ready, locked, delayed, failed
+    /// Print a line for each partition: topic, partition, committed offset, latest, lag, owner; for a queue also ready, locked, delayed, failed. A terminal also shows each topic's total lag
     Describe {
         /// Name of the group
         group: String,
@@ -194,6 +196,8 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         } => {
             let mut admin = connect.admin()?;
             admin.configure_group(group, &online::borrowed(config))?;
+            warn_if_new(&mut admin, "group", group);
+            warn_of_missing_dead_letter_topic(&mut admin, &online::borrowed(config));
         }
         Action::Reset(reset) => reset.run()?,
         Action::Delete(delete) => {
@@ -230,10 +234,31 @@ fn list(is_long: bool, listing: &Listing) -> Result<(), Failure> {
     online::warn_if_filtered(&mut admin, &["groups", "topics"])
 }
 
+/// A group or queue can have settings before its first start, so a misspelt name is no error.
+pub(super) fn warn_if_new(admin: &mut Admin, kind: &str, name: &str) {
+    let (Ok(groups), Ok(filtered)) = (admin.group_rows(false), admin.filtered_kinds()) else {
+        return;
+    };
+    if groups.iter().any(|group| group.name == name.as_bytes()) {
+        return;
+    }
+    let scope = if filtered.iter().flatten().any(|it| it == "groups") {
+        " that this user may describe"
+    } else {
+        " yet"
+    };
+    let names = groups.iter().map(|it| String::from_utf8_lossy(&it.name));
+    let advice = did_you_mean(name, names);
+    let advice = advice.unwrap_or_else(|| "its settings apply when it starts".to_owned());
+    let name = quoted(name.as_bytes());
+    log::warn!("there is no {kind} '{name}'{scope}; {advice}");
+}
+
 fn configs(group: &str, listing: &Listing) -> Result<(), Failure> {
     let (mut admin, mut rows) = listing.open()?;
     let configs = admin.configure_group(group, &[])?;
     online::warn_if_omitted(&configs);
+    warn_if_new(&mut admin, "group", group);
     for [name, value, source] in &configs {
         rows.config_row([name, value, source]);
     }
@@ -331,6 +356,15 @@ fn describe(group: &str, topic: Option<&str>, listing: &Listing) -> Result<(), F
             rows.row(&cells);
         }
     }
+    if rows.is_terminal() && topics.iter().any(|(_, partitions)| partitions.len() > 1) {
+        for (name, partitions) in &topics {
+            let lag: i128 = partitions.iter().map(|row| i128::from(row.lag)).sum();
+            rows.row(&[
+                ("topic", name.as_str().into()),
+                ("total_lag", Cell::Number(lag)),
+            ]);
+        }
+    }
     if !held.is_empty() && !shows_held {
         let held = counted(held.values().sum::<u64>(), "more record");
         let command = shell_command("mini-broker groups explain", group.as_bytes());
@@ -380,6 +414,13 @@ impl Reset {
     fn run(&self) -> Result<(), Failure> {
         let target = self.topic.as_deref().map(parse_target).transpose()?;
         let (mut admin, mut rows) = self.listing.open()?;
+        if !(self.force && target.is_some())
+            && let Err(error) = admin.group_topics(&self.group)
+            && error.is_refusal(ErrorCode::UnknownGroup)
+        {
+            let advice = failed("for a group that has not started yet, use --force with --topic");
+            return Err(Failure::from(error).and(advice));
+        }
         // All are planned before the first is set, so that a refusal changes nothing.
         let (mut moves, mut skipped) = (Vec::new(), Vec::new());
         if let Some((topic, only)) = target {

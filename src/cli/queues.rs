@@ -18,6 +18,7 @@ use crate::client::{
 use crate::ordered::SortedPairs;
 
 use super::failure::failed;
+use super::groups::warn_if_new;
 use super::online::{self, Cell, Connect, Listing, Rows};
 use super::preview::{WITHOUT_DRY_RUN, end_preview};
 use super::{Failure, say, start_words};
@@ -105,6 +106,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         } => {
             let mut admin = connect.admin()?;
             admin.alter_queue(queue, &online::borrowed(config))?;
+            warn_if_new(&mut admin, "queue", queue);
+            warn_of_missing_dead_letter_topic(&mut admin, &online::borrowed(config));
         }
         Action::Replay(args) => replay(args)?,
         Action::Delete {
@@ -114,6 +117,22 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         } => delete(&mut connect.admin()?, queues, *if_exists)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The broker accepts the name of a dead-letter topic even if it may not create it.
+pub(super) fn warn_of_missing_dead_letter_topic(admin: &mut Admin, changes: &[(&str, &str)]) {
+    for &(name, topic) in changes {
+        if name == DEAD_LETTER_TOPIC
+            && topic != "default"
+            && let Err(error) = admin.offsets(topic)
+            && error.is_refusal(ErrorCode::UnknownTopic)
+        {
+            log::warn!(
+                "there is no topic {topic} yet, so failed jobs will wait; \
+                 `mini-broker topics create {topic}` creates it"
+            );
+        }
+    }
 }
 
 fn list(listing: &Listing) -> Result<(), Failure> {

@@ -231,16 +231,25 @@ fn for_value(args: &[OsString], found: &str) -> Option<String> {
 /// Adds a similar name to the failure of a command that named a missing topic or group. The command must have the flag `--connect`.
 pub(super) fn with_similar_name(failure: Failure, matches: &ArgMatches) -> Failure {
     let matches = matches.subcommand().map_or(matches, |(_, own)| own);
-    match similar_name(&failure.to_string(), matches) {
-        Some(name) => failure.and(Failure::Failed(format!(
-            "did you mean '{}'?",
-            quoted(name.as_bytes())
-        ))),
+    match question_for(&failure.to_string(), matches) {
+        Some(question) => failure.and(Failure::Failed(question)),
         None => failure,
     }
 }
 
-fn similar_name(message: &str, matches: &ArgMatches) -> Option<String> {
+/// A question that names the closest of `names`, if one is similar.
+pub(super) fn did_you_mean<T: AsRef<str>>(
+    given: &str,
+    names: impl Iterator<Item = T>,
+) -> Option<String> {
+    let name = closest(given, names).filter(|name| name.as_ref() != given)?;
+    Some(format!(
+        "did you mean '{}'?",
+        quoted(name.as_ref().as_bytes())
+    ))
+}
+
+fn question_for(message: &str, matches: &ArgMatches) -> Option<String> {
     let fact = message.split("; ").next()?.split(". ").next()?;
     let (_, missing) = fact.split_once("there is no ")?;
     let (kind, given) = missing.split_once(' ')?;
@@ -257,6 +266,5 @@ fn similar_name(message: &str, matches: &ArgMatches) -> Option<String> {
         }
         _ => return None,
     };
-    let given = given.trim_matches('\'');
-    closest(given, names.into_iter()).filter(|name| name != given)
+    did_you_mean(given.trim_matches('\''), names.into_iter())
 }

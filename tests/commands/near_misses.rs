@@ -120,6 +120,71 @@ fn a_misspelt_topic_or_group_gets_the_similar_name() {
 }
 
 #[test]
+fn settings_for_a_new_group_are_stored_with_a_warning() {
+    let broker = Broker::start();
+    let ours = |line: &str| run(&broker, &line.split(' ').collect::<Vec<_>>());
+    run(&broker, &["shell", "PUT t a", "COMMIT billing t 0"]).good();
+    ours("consume t --queue resizers").good();
+    ours("groups alter billing -c max.record.wait.ms=1h").good();
+    for (line, warning) in [
+        (
+            "groups alter biling -c max.record.wait.ms=1h",
+            "no group 'biling' yet; did you mean 'billing'?",
+        ),
+        ("groups configs biling", "did you mean 'billing'?"),
+        (
+            "groups alter export -c max.record.wait.ms=1h",
+            "no group 'export' yet; its settings apply",
+        ),
+        (
+            "queues alter resizer -c share.delivery.count.limit=2",
+            "no queue 'resizer' yet; did you mean 'resizers'?",
+        ),
+    ] {
+        let result = ours(line);
+        assert!(
+            result.code == 0 && result.err.contains(warning),
+            "{result:?}"
+        );
+    }
+    assert!(ours("groups configs export").text().contains("\t3600000\t"));
+}
+
+#[test]
+fn the_reset_of_a_new_group_names_force() {
+    let broker = Broker::start();
+    run(&broker, &["shell", "PUT t a", "COMMIT billing t 0"]).good();
+    for flags in ["--topic t", "--topic t --dry-run", "--all-topics --force"] {
+        let line = format!("groups reset biling --to-earliest {flags}");
+        let result = run(&broker, &line.split(' ').collect::<Vec<_>>());
+        let advice = "use --force with --topic; did you mean 'billing'?\n";
+        assert!(
+            result.code == 1 && result.err.ends_with(advice),
+            "{result:?}"
+        );
+    }
+}
+
+#[test]
+fn a_dead_letter_topic_that_is_not_created_is_accepted_with_a_warning() {
+    let script = r#""$0" topics create t
+        "$0" consume t --queue q --dead-letter one
+        "$0" queues alter q -c errors.deadletterqueue.topic.name=two
+        "$0" groups alter q -c errors.deadletterqueue.topic.name=three
+        "$0" queues alter q -c errors.deadletterqueue.topic.name=default"#;
+    let output = Command::new(BINARY)
+        .args(["run", "--config", "auto.create.topics.enable=false"])
+        .args(["--", "sh", "-ec", script, BINARY])
+        .output()
+        .unwrap();
+    let err = String::from_utf8(output.stderr).unwrap();
+    let advised = err.split("`mini-broker topics create ").skip(1);
+    let advised: Vec<_> = advised.filter_map(|it| it.split('`').next()).collect();
+    assert!(output.status.success(), "{err}");
+    assert_eq!(advised, ["one", "two", "three"]);
+}
+
+#[test]
 fn a_misspelt_queue_config_gets_the_valid_names() {
     let broker = Broker::start();
     let config = "--config=share.delivery.count.limt=3";

@@ -697,7 +697,10 @@ fn queues_are_listed_described_and_altered() {
     run(&broker, &["consume", "t", "--group", "no-queue"]).good();
     let queues = |line: &str| run(&broker, &line.split(' ').collect::<Vec<_>>());
     assert_eq!(queues("queues describe q").code, 1);
-    queues("queues alter q --config share.delivery.count.limit=2").good();
+    assert_eq!(
+        queues("queues alter q --config share.delivery.count.limit=2").code,
+        0
+    );
     assert_eq!(
         queues("queues alter q --config share.delivery.count.limit=0").code,
         2

@@ -221,3 +221,20 @@ fn consume_shows_its_progress_beside_a_file_but_not_beside_a_pipe() {
         assert_eq!(screen.contains("record"), is_shown, "{screen:?}");
     }
 }
+
+#[test]
+fn only_a_terminal_shows_the_total_lag_of_each_topic() {
+    let broker = Broker::start();
+    let puts = ["PUT a/0 x", "PUT a/0 x", "PUT a/1 x", "PUT b x"];
+    let commits = ["COMMIT g a/0 0", "COMMIT g b 0"];
+    let lines = [&["shell", "CREATE a partitions=2"][..], &puts, &commits].concat();
+    run(&broker, &lines).good();
+    let table = shown(&broker, &["groups", "describe", "g"]);
+    assert!(
+        table.ends_with("\n\nTOPIC  TOTAL_LAG\na      3\nb      1\n"),
+        "{table}"
+    );
+    let json = shown(&broker, &["groups", "describe", "g", "--json"]);
+    let piped = run(&broker, &["groups", "describe", "g"]).good();
+    assert_eq!([json.lines().count(), piped.lines().count()], [3, 3]);
+}

@@ -23,6 +23,7 @@ use crate::api::{ErrorCode, StartAt, counted};
 use crate::broker::configs::keys;
 use crate::cli::failure::{Failure, Stop};
 use crate::cli::online::check_reader;
+use crate::cli::queues::warn_of_missing_dead_letter_topic;
 use crate::cli::signals;
 use crate::client::{Admin, Endpoint, Error, Fetched, Lease};
 use crate::timeout::within;
@@ -116,6 +117,7 @@ impl Run<'_> {
             && info.config(DEAD_LETTER_TOPIC) != self.args.dead_letter
         {
             self.asked(|| admin.queue(queue, &format!("{DEAD_LETTER_TOPIC}={topic}")))?;
+            warn_of_missing_dead_letter_topic(&mut admin, &[(DEAD_LETTER_TOPIC, topic)]);
             let former = info.config::<String>(DEAD_LETTER_TOPIC);
             if let Some(former) = former.filter(|former| !former.is_empty()) {
                 self.progress.tell(&format!(
