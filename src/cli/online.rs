@@ -106,8 +106,9 @@ pub(super) fn endpoint(text: &str) -> Result<Endpoint, String> {
         return endpoint(first.trim());
     }
     // A host may have the name of a file in the working directory.
-    let is_path =
-        text.contains('/') || matches!(text.rsplit_once('.'), Some((_, "conf" | "properties")));
+    let lowercase = text.to_lowercase();
+    let is_path = text.contains('/')
+        || matches!(lowercase.rsplit_once('.'), Some((_, "conf" | "properties")));
     if is_host && is_path && std::path::Path::new(text).is_file() {
         return Err(format!(
             "that is a file; to use its settings, write file:{text}"

@@ -7,7 +7,7 @@ use std::thread;
 
 use mini_broker::testing::Broker;
 
-use crate::{BINARY, ended, run, run_with_input, spawn_at};
+use crate::{BINARY, ended, register, run, run_with_input, spawn_at};
 
 /// The exit code and all output of a command that needs no broker.
 fn offline(line: &str) -> (i32, String) {
@@ -286,4 +286,39 @@ fn a_long_that_looks_like_schema_0_is_called_a_number() {
     run_with_input(&broker, &["produce", "counts", "--json"], line).good();
     let result = run(&broker, &["consume", "counts", "--decode"]);
     assert!(result.err.contains("such as a Long"), "{result:?}");
+}
+
+#[test]
+fn a_key_field_in_another_case_names_the_column() {
+    let broker = Broker::start();
+    for (format, input) in [("csv", "name,ID\nAnn,1\n"), ("json", r#"{"ID":1}"#)] {
+        let args = ["produce", "t", "--input", format, "--key-field", "id"];
+        let result = run_with_input(&broker, &args, input.as_bytes());
+        assert!(
+            result.code == 1 && result.err.contains("did you mean 'ID'?"),
+            "{result:?}"
+        );
+    }
+}
+
+#[test]
+fn a_schema_with_an_unknown_type_names_the_flag_for_references() {
+    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let money = r#"syntax = "proto3"; message Money { int64 cents = 1; }"#;
+    register(&broker, "money", "MONEY.PROTO", money);
+    let order = r#"syntax = "proto3"; import "money.proto"; message Order { Money total = 1; }"#;
+    let avro = r#"{"type":"record","name":"O","fields":[{"name":"a","type":"Money"}]}"#;
+    let json = r#"{"properties":{"a":{"$ref":"money.json"}}}"#;
+    for (file, schema) in [("o.proto", order), ("O.AVSC", avro), ("o.json", json)] {
+        let path = dir.path().join(file);
+        std::fs::write(&path, schema).unwrap();
+        for verb in ["check", "register"] {
+            let result = run(&broker, &["schemas", verb, "o", path.to_str().unwrap()]);
+            assert!(
+                result.code == 1 && result.err.contains("with --reference NAME=SUBJECT"),
+                "{result:?}"
+            );
+            assert_eq!(result.err.contains("guessed"), schema == json, "{result:?}");
+        }
+    }
 }

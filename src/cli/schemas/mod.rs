@@ -21,7 +21,7 @@ use super::failure::with_cli_advice;
 use super::http::Method;
 use super::online::{Connect, Rows, print_out, warn_if_filtered};
 use super::{Failure, start_words};
-use registry::{Registered, escaped, suggest_subject};
+use registry::{Registered, escaped, suggest_subject, with_reference_flag};
 
 /// List, show, check, register or delete schemas.
 #[derive(Debug, clap::Args)]
@@ -151,7 +151,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         } => {
             let verdict: Verdict = candidate.post("/compatibility")?;
             if !verdict.is_compatible {
-                let reasons = verdict.messages.join("; ");
+                let reasons = with_reference_flag(&verdict.messages.join("; "));
                 return Err(Failure::Failed(format!("incompatible: {reasons}")));
             }
             // The registry accepts any schema for a subject that it does not have.
@@ -269,7 +269,11 @@ fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), F
 impl Candidate {
     /// Reports the guess, unless the file's extension names that language.
     fn guess_language(&self, text: &str) -> &'static str {
-        let has_extension = |name: &str| self.file.extension().is_some_and(|end| end == name);
+        let has_extension = |name: &str| {
+            self.file
+                .extension()
+                .is_some_and(|end| end.eq_ignore_ascii_case(name))
+        };
         let document: Value = serde_json::from_str(text).unwrap_or_default();
         let has = |member: &str| document.get(member).is_some();
         let (language, name) = if has_extension("proto") {

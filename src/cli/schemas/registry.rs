@@ -86,8 +86,17 @@ fn for_command(code: &str, message: &str) -> String {
             "was soft deleted.Set permanent=true to delete permanently",
             "is already deleted; --permanent also removes its schemas",
         ),
-        _ => message.to_owned(),
+        _ => with_reference_flag(message),
     }
+}
+
+/// Names the flag where the registry advises a reference.
+pub(super) fn with_reference_flag(message: &str) -> String {
+    const FLAG: &str = "name the subject that has it with --reference NAME=SUBJECT";
+    message
+        .replace("register it, and add a reference of that name", FLAG)
+        .replace("add a reference of that name", FLAG)
+        .replace("add a reference", FLAG)
 }
 
 /// Advice to append to an error; empty if the subject exists. `part` is `key` or `value`.

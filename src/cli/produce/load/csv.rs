@@ -8,6 +8,7 @@ use super::scanner::check_encoding;
 use super::source::{Preview, Source};
 use super::{Destination, LoadArgs, Schemas, columns, listed, shown};
 use crate::api::counted;
+use crate::cli::suggestions::did_you_mean;
 use crate::json;
 use crate::schema::{CellField, CellKind, Omission};
 
@@ -428,9 +429,14 @@ fn key_column(
 ) -> Result<(Column, KeyForm), String> {
     let by_field = || Some(all.iter().find(|column| column.field.name == name)?.index);
     let Some(index) = names.iter().position(|each| each == name).or_else(by_field) else {
-        let names = listed(&mut names.iter().map(String::as_str));
+        let advice = did_you_mean(name, names.iter()).unwrap_or_else(|| {
+            format!(
+                "the input has {}",
+                listed(&mut names.iter().map(String::as_str))
+            )
+        });
         return Err(format!(
-            "--key-field {} is not a column; the input has {names}",
+            "--key-field {} is not a column; {advice}",
             shown(name)
         ));
     };

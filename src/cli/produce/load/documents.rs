@@ -9,6 +9,7 @@ use super::columns::find_field;
 use super::scanner::Scanner;
 use super::source::{Source, unread, unreadable};
 use super::{Destination, LoadArgs, NAMES_MAX, Schemas, listed, shown};
+use crate::cli::suggestions::did_you_mean;
 use crate::protocol::json_record::{member, members};
 
 /// An array on a longer first line is taken for the whole input.
@@ -208,7 +209,10 @@ impl Loader<'_> {
         let state = match field(document, path) {
             Some("null") | None if self.has_missing_keys => return Ok(None),
             Some("null") => "null".to_owned(),
-            None => format!("missing; the document has {}", field_names(document)),
+            None => match did_you_mean(path, members(document).map(|(name, _)| name)) {
+                Some(question) => format!("missing ({question})"),
+                None => format!("missing; the document has {}", field_names(document)),
+            },
             Some(json) => {
                 let key = self.key_text(json, path);
                 return key.map(Some).map_err(|why| format!("{place}: {why}"));
