@@ -134,6 +134,7 @@ fn with_command(message: &str) -> String {
         ["CREATE", topic, ..] => format!("`mini-broker topics create {topic}` creates it"),
         ["PUT", ..] => "`mini-broker produce` reads keys with --key-separator or --json".to_owned(),
         ["use", "TAIL", ..] => "omit --group".to_owned(),
+        ["read", "it", "as", "a", "queue"] => "read it with --queue".to_owned(),
         _ => return fact.to_owned(),
     };
     format!("{fact}; {advice}")
@@ -141,13 +142,14 @@ fn with_command(message: &str) -> String {
 
 /// Splits the text of an `ERR` line into the fact and its advice to send a verb of the line protocol. The advice may be empty.
 fn split_verb_advice(message: &str) -> (&str, &str) {
-    const ADVICE: [&str; 8] = [
+    const ADVICE: [&str; 9] = [
         "; ALTER ",
         "; CONSUME ",
         "; CREATE ",
         "; DESCRIBE ",
         "; SEGMENTS ",
         "; TOPICS ",
+        "; read it as a queue",
         "; use TAIL ",
         ": PUT ",
     ];

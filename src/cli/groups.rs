@@ -111,18 +111,15 @@ struct Delete {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("topics").required(true))]
 struct Reset {
     /// Name of the group
     group: String,
     /// The topic, or one of its partitions
-    #[arg(
-        long,
-        value_name = "TOPIC[/PARTITION]",
-        required_unless_present = "all_topics"
-    )]
+    #[arg(long, value_name = "TOPIC[/PARTITION]", group = "topics")]
     topic: Option<String>,
     /// Every topic in which the group has committed offsets or consumers
-    #[arg(long, conflicts_with = "topic")]
+    #[arg(long, group = "topics")]
     all_topics: bool,
     #[command(flatten)]
     to: To,

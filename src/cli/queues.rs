@@ -128,7 +128,7 @@ pub(super) fn warn_of_missing_dead_letter_topic(admin: &mut Admin, changes: &[(&
             && error.is_refusal(ErrorCode::UnknownTopic)
         {
             log::warn!(
-                "there is no topic {topic} yet, so failed jobs will wait; \
+                "there is no topic {topic} yet, and failed jobs wait until it exists; \
                  `mini-broker topics create {topic}` creates it"
             );
         }

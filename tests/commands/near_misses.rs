@@ -66,6 +66,7 @@ fn a_near_miss_names_the_command_or_flag_that_was_meant() {
         ("groups alter g --delete-config a", "NAME=default`"),
         ("topics purge t", "trim TOPIC --before latest`"),
         ("groups reset g --to-earliest --execute", "leave it out"),
+        ("groups reset g --to-earliest", "|--all-topics>"),
         ("--port 1", "`--listen HOST:PORT`"),
         ("status --port 1", "`--connect HOST:PORT`"),
         (
@@ -178,7 +179,7 @@ fn a_dead_letter_topic_that_is_not_created_is_accepted_with_a_warning() {
         .output()
         .unwrap();
     let err = String::from_utf8(output.stderr).unwrap();
-    let advised = err.split("`mini-broker topics create ").skip(1);
+    let advised = err.split("it exists; `mini-broker topics create ").skip(1);
     let advised: Vec<_> = advised.filter_map(|it| it.split('`').next()).collect();
     assert!(output.status.success(), "{err}");
     assert_eq!(advised, ["one", "two", "three"]);
@@ -286,6 +287,15 @@ fn a_long_that_looks_like_schema_0_is_called_a_number() {
     run_with_input(&broker, &["produce", "counts", "--json"], line).good();
     let result = run(&broker, &["consume", "counts", "--decode"]);
     assert!(result.err.contains("such as a Long"), "{result:?}");
+}
+
+#[test]
+fn a_queue_that_is_read_as_a_group_names_the_flag_for_queues() {
+    let broker = Broker::start();
+    run(&broker, &["shell", "PUT t a"]).good();
+    run(&broker, &["consume", "t", "--queue", "q"]).good();
+    let result = run(&broker, &["consume", "t", "--group", "q"]);
+    assert!(result.err.ends_with("read it with --queue\n"), "{result:?}");
 }
 
 #[test]
