@@ -19,10 +19,7 @@ impl<F: Fs> Broker<F> {
         let (logs, retention) = (&self.store.logs, &self.store.upkeep.retention);
         vec![
             ("directory_mode", self.directory_mode_warning()),
-            (
-                "disk_space",
-                logs.disk_space_warning(|| self.read_offsets()),
-            ),
+            ("disk_space", logs.disk_space_warning()),
             ("disk_slow", self.store.stats.slow_syncs.warning(now.mono)),
             ("faults", self.faults.warning(now.mono)),
             ("limits", self.limits_warning()),

@@ -14,13 +14,9 @@ use crate::api::{
 };
 use crate::broker::Broker;
 use crate::broker::groups::committed::offset_record::Place;
-use crate::broker::logs::disk_space::ReadOffsets;
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::work;
-
-/// The pairs of a group and a partition that [`Broker::read_offsets`] visits.
-const READ_POSITIONS_MAX: usize = 50_000;
 
 /// For topics, by their first partition: the lag of a group without offsets. Valid only until the broker next changes.
 #[derive(Debug, Default)]
@@ -237,28 +233,6 @@ impl<F: Fs> Broker<F> {
                 Err(GroupFault::NotEmpty)
             }
         }
-    }
-
-    /// Empty if there are too many groups and partitions to visit them for a warning.
-    pub(in crate::broker) fn read_offsets(&self) -> ReadOffsets {
-        let (mut lowest, mut visited) = (ReadOffsets::new(), 0);
-        for group in self.groups.group_ids(b"") {
-            for topic in self.topics_of_group(group) {
-                let keys = self.store.logs.partition_keys(topic);
-                visited += keys.len();
-                if visited > READ_POSITIONS_MAX {
-                    return ReadOffsets::new();
-                }
-                work::charge(keys.len() * work::ITEM);
-                for (&key, number) in keys.iter().zip(0..) {
-                    let progress = self.progress_at(key, Place::new(group, topic, number));
-                    let offset = progress.committed.unwrap_or(0).min(progress.latest);
-                    let known = lowest.entry(key).or_insert(offset);
-                    *known = offset.min(*known);
-                }
-            }
-        }
-        lowest
     }
 
     /// Whether a group has consumers or committed offsets in a topic.

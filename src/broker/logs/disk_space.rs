@@ -1,9 +1,7 @@
 //! The room on the disk, and the warning when it runs out. The warning previews only trims that
-//! would free space now, and those of unread records only if the records that every group has read
-//! free too little.
+//! would free space now.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::api::{PartitionKey, counted};
@@ -38,14 +36,8 @@ const USEFUL_ROOM_DIVISOR: u64 = 1000;
 /// ... or this many bytes.
 const USEFUL_ROOM_BYTES_MAX: u64 = 16 << 20;
 
-/// The partitions whose read records one warning advises to trim.
-const READ_TRIMS_MAX: usize = 6;
-
 const NO_ROOM_TO_TRIM: &str = "A trim needs 1 MiB of free space on this file system. Without that, \
     the broker can free space only by the deletion of a whole topic";
-
-/// The lowest position of any group, for the partitions that groups read.
-pub(in crate::broker) type ReadOffsets = HashMap<PartitionKey, i64>;
 
 /// Whether a disk of `total` bytes is nearly full if appends have `room` left.
 pub(crate) fn is_low_space(room: u64, total: u64) -> bool {
@@ -67,10 +59,7 @@ impl<F: Fs> Logs<F> {
             .then_some((free, total))
     }
 
-    pub(in crate::broker) fn disk_space_warning(
-        &self,
-        read_offsets: impl FnOnce() -> ReadOffsets,
-    ) -> Option<String> {
+    pub(in crate::broker) fn disk_space_warning(&self) -> Option<String> {
         let (free, total) = self.low_space()?;
         let min_free = self.settings.min_free_bytes;
         let limit = match min_free {
@@ -88,12 +77,12 @@ impl<F: Fs> Logs<F> {
             "the disk is {state}: {} of {} is free{limit}. {}",
             format_bytes(free),
             format_bytes(total),
-            self.disk_space_advice(free, needed, &read_offsets())
+            self.disk_space_advice(free, needed)
         ))
     }
 
     /// Advises no deletion if the users' topics together have less than `needed` bytes.
-    fn disk_space_advice(&self, free: u64, needed: u64, read: &ReadOffsets) -> String {
+    fn disk_space_advice(&self, free: u64, needed: u64) -> String {
         let mut sizes = Vec::new();
         for topic in self.topics.iter() {
             let bytes: u64 = self.logs_of(topic).map(Log::bytes).sum();
@@ -127,8 +116,7 @@ impl<F: Fs> Logs<F> {
                 if self.context.checkpoints.lacks_room_to_create(free) {
                     return NO_ROOM_TO_TRIM.to_owned();
                 }
-                self.trim_of_read_records(&sizes, read, needed)
-                    .unwrap_or_else(|| self.space_remedy(largest, bytes))
+                self.space_remedy(largest, bytes)
             })
             .map(|remedy| format!(". {remedy}"));
         format!(
@@ -136,40 +124,6 @@ impl<F: Fs> Logs<F> {
             names.join(", "),
             remedy.unwrap_or_default()
         )
-    }
-
-    /// How to free `needed` bytes of these topics without a loss to any group, if that is possible.
-    /// It names offsets, because a count from the end would move on to unread records.
-    fn trim_of_read_records(
-        &self,
-        topics: &[(u64, &Topic)],
-        read: &ReadOffsets,
-        needed: u64,
-    ) -> Option<String> {
-        // A permanent topic is kept for readers that come later.
-        let expiring = topics.iter().filter(|(_, topic)| !self.is_permanent(topic));
-        let keys = expiring.flat_map(|(_, topic)| &topic.partitions);
-        let trims = keys.filter_map(|&key| {
-            let offset = *read.get(&key)?;
-            let freed = self.log(key)?.retention().bytes_freed_by_trim(offset);
-            (freed > 0).then_some((freed, key, offset))
-        });
-        let mut trims: Vec<_> = trims.collect();
-        trims.order_by_key(|&(freed, ..)| Reverse(freed));
-        trims.truncate(READ_TRIMS_MAX);
-        let freed: u64 = trims.iter().map(|&(freed, ..)| freed).sum();
-        let commands = trims.iter().map(|&(_, key, offset)| {
-            let (topic, number) = self.place(key);
-            let words = format!("mini-broker topics trim --before {offset} --dry-run");
-            shell_command(&words, format!("{topic}/{number}").as_bytes())
-        });
-        (freed >= needed.max(1)).then(|| {
-            format!(
-                "Or give up records that every group has read: `{}` previews a trim that frees {}",
-                commands.collect::<Vec<_>>().join(" && "),
-                format_bytes(freed)
-            )
-        })
     }
 
     /// How to free the space of a topic that has `bytes`, and what that deletes.

@@ -123,44 +123,32 @@ fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
 }
 
 #[test]
-fn a_trim_of_read_records_is_advised_alone_if_it_frees_enough() {
-    let cases: [(&[i64], _, _); 5] = [
-        (&[8], "7d", "--before 8 --dry-run read/0"),
-        (&[8, 5], "7d", "--before 5 --dry-run read/0"),
-        (&[8, 0], "7d", "--before -6 --dry-run unread"),
-        (&[], "7d", "--before -6 --dry-run unread"),
-        (&[8], "-1", "--before -6 --dry-run unread"),
-    ];
-    for (commits, retention, expected) in cases {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        for (topic, records) in [("unread", 12), ("read", 8)] {
-            let configs = [("segment.bytes", "65536"), ("retention.ms", retention)];
-            rig.create(topic, 1, &configs);
-            for _ in 0..records {
-                rig.put(topic, &"x".repeat(40_000));
-            }
+fn the_advised_trim_is_of_the_largest_topic_although_a_smaller_one_has_been_read() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    for (topic, records) in [("unread", 12), ("read", 8)] {
+        rig.create(topic, 1, &[("segment.bytes", "65536")]);
+        for _ in 0..records {
+            rig.put(topic, &"x".repeat(40_000));
         }
-        for (&offset, group) in commits.iter().zip([b"g", b"h"]) {
-            let commit = Request::Commit {
-                group,
-                target: Target {
-                    topic: b"read",
-                    partition: Some(0),
-                },
-                offset: OffsetSpec::Offset(offset),
-            };
-            rig.handle(ALICE, &commit);
-            rig.turn();
-        }
-        rig.mem.set_capacity(Some(rig.mem.used_bytes()));
-        let warning = disk_warning(&rig).unwrap();
-        let command = format!("mini-broker topics trim {expected}");
-        assert_eq!(warning.split('`').nth(1), Some(&*command), "{warning}");
-        assert_eq!(
-            warning.contains("read or not"),
-            expected.ends_with("unread")
-        );
     }
+    let commit = Request::Commit {
+        group: b"g",
+        target: Target {
+            topic: b"read",
+            partition: Some(0),
+        },
+        offset: OffsetSpec::Offset(8),
+    };
+    rig.handle(ALICE, &commit);
+    rig.turn();
+    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    let warning = disk_warning(&rig).unwrap();
+    let commands: Vec<_> = warning.split('`').skip(1).step_by(2).collect();
+    let expected = [
+        "mini-broker topics trim --before -6 --dry-run unread",
+        "mini-broker topics trim --before latest --dry-run unread",
+    ];
+    assert_eq!(commands, expected, "{warning}");
 }
 
 /// The health one second later, when a test write is due.

@@ -37,7 +37,7 @@ pub(super) fn is_complete<F: Fs>(log: &Log<F>) -> bool {
 }
 
 impl<F: Fs> Logs<F> {
-    pub(in crate::broker) fn is_permanent(&self, topic: &Topic) -> bool {
+    fn is_permanent(&self, topic: &Topic) -> bool {
         !is_internal(&topic.name) && self.in_force(Some(&topic.overrides)).is_permanent()
     }
 
