@@ -175,7 +175,7 @@ pub(crate) struct ShareCounters {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct JobCounts {
     pub(crate) accepted: u64,
-    /// Deliveries that were released or rejected, or whose lock ended.
+    /// Deliveries that were released or rejected, or whose lock timed out or lost its connection.
     pub(crate) failed: u64,
     /// Those of them whose lock timed out.
     pub(crate) expired: u64,

@@ -35,6 +35,7 @@ mod topic_explain_tests;
 mod unread_tests;
 mod verdict_tests;
 mod wait_limit_tests;
+mod worker_close_tests;
 mod workloads;
 mod world;
 

@@ -166,7 +166,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn close_share_session(&mut self, key: &SessionKey) -> Result<(), RequestError> {
         let groups = &mut self.authorize(Read, Group(key.group.as_bytes()))?.groups;
         if let Some(holder) = groups.shares.sessions.close(key) {
-            groups.shares.release_all(holder, &groups.configs);
+            groups.shares.release_all(holder, true, &groups.configs);
         }
         Ok(())
     }

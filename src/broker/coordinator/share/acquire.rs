@@ -225,7 +225,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let groups = &mut *self.groups;
         let sessions = groups.shares.sessions.disconnect(connection);
         for holder in sessions.into_iter().chain([Holder::Connection(connection)]) {
-            groups.shares.release_all(holder, &groups.configs);
+            groups.shares.release_all(holder, false, &groups.configs);
         }
     }
 

@@ -208,10 +208,19 @@ impl Shares {
         }
     }
 
-    /// Releases the locks of a connection or session that has ended.
-    pub(in crate::broker) fn release_all(&mut self, holder: Holder, configs: &GroupConfigs) {
+    /// Releases the locks of a connection or session that has ended. Unless its consumer has closed
+    /// it in good order, their deliveries count as failed.
+    pub(in crate::broker) fn release_all(
+        &mut self,
+        holder: Holder,
+        is_orderly: bool,
+        configs: &GroupConfigs,
+    ) {
         while let Some(place) = self.spans.first_held(holder) {
-            self.make_available(place, configs);
+            let unlocked = self.make_available(place, configs);
+            if !is_orderly {
+                self.count_jobs(place.0, |jobs| jobs.failed += unlocked);
+            }
         }
     }
 
@@ -224,7 +233,10 @@ impl Shares {
         {
             let expired = self.make_available(place, configs);
             self.counters.expired += expired;
-            self.count_jobs(place.0, |jobs| jobs.expired += expired);
+            self.count_jobs(place.0, |jobs| {
+                jobs.failed += expired;
+                jobs.expired += expired;
+            });
         }
     }
 
@@ -237,7 +249,6 @@ impl Shares {
         if let (State::Locked(_), Some(partition)) = (&span.state, self.get(id)) {
             state = exhausted(&span, &configs.share(&partition.group)).unwrap_or(state);
             unlocked = span.len();
-            self.count_jobs(id, |jobs| jobs.failed += unlocked);
             self.note_offsets(id, &span.offsets);
             self.dirty.insert(id);
         }
