@@ -195,7 +195,7 @@ tests:
           - labels: '{alertname="MiniBrokerAbsent"}'
             value: 1
 
-  - name: only harm that lasts raises an alert, and injected faults raise none
+  - name: only refusals that last are critical, and injected faults raise no alert
     interval: 1m
     input_series:
       - series: up{job="mini-broker", instance="a"}
@@ -212,6 +212,10 @@ tests:
       - expr: count by (alertname, topic) (max_over_time(ALERTS{alertstate="firing"}[10m]))
         eval_time: 10m
         exp_samples:
+          - labels: '{alertname="MiniBrokerRecordsRefused", topic="once"}'
+            value: 1
+          - labels: '{alertname="MiniBrokerRecordsRefused", topic="lasting"}'
+            value: 1
           - labels: '{alertname="MiniBrokerWritesRefused", topic="lasting"}'
             value: 1
           - labels: '{alertname="MiniBrokerProblem", topic="split"}'

@@ -39,7 +39,16 @@ groups:
           summary: "{{ $labels.instance }} has the warning {{ $labels.kind }}"
           description: "`mini-broker status` shows the details and the next step."
 
-      # A refusal is a problem for two minutes, so a single one raises no alert.
+      # A refusal is a problem for two minutes, so a short burst raises only this alert.
+      - alert: MiniBrokerRecordsRefused
+        expr: mini_broker_problem{harm="seen", cause="refused"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has refused or fenced a client{{ with $labels.topic }} of topic {{ . }}{{ end }}"
+          description: "Its records may have been dropped. `mini-broker explain` names the client, the reason and the fix."
+
       - alert: MiniBrokerWritesRefused
         expr: mini_broker_problem{harm="seen", cause="refused"} == 1
         for: 3m
@@ -148,7 +157,7 @@ groups:
           severity: warning
         annotations:
           summary: "Records were deleted before group {{ $labels.group }} consumed them"
-          description: "Raise the topic's retention, or add consumers."
+          description: "`mini-broker explain` names the partition and the next step."
 
       - alert: MiniBrokerGroupsUnwatched
         expr: mini_broker_metrics_omitted{series_of="commits"} > 0
