@@ -34,11 +34,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => Err(Failure::Failed(
             "the broker is too old for this command; upgrade it, or use `mini-broker groups explain`".to_owned(),
         )),
-        result => print(result?, args.json, render).map(|()| ExitCode::SUCCESS),
+        result => print(result?, args.json, |it| render(it, args.name.is_some())).map(|()| ExitCode::SUCCESS),
     }
 }
 
-fn render(answer: &Value) -> String {
+fn render(answer: &Value, is_named: bool) -> String {
     let headline = ["summary", "omitted"]
         .into_iter()
         .filter_map(|key| cell(answer, key));
@@ -54,7 +54,10 @@ fn render(answer: &Value) -> String {
     }
     let gap = if findings.is_empty() { "" } else { "\n" };
     for note in list(answer, "notes") {
-        lines.push(format!("{gap}Note: {}", sentences(note).join(" ")));
+        // The summary names the groups that cannot be judged yet.
+        if is_named || note.get("undecided").is_none_or(|it| it == false) {
+            lines.push(format!("{gap}Note: {}", sentences(note).join(" ")));
+        }
     }
     lines.join("\n")
 }
@@ -67,4 +70,20 @@ fn sentences(finding: &Value) -> Vec<String> {
         next_step(finding),
     ];
     parts.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::render;
+
+    #[test]
+    fn only_a_named_answer_has_the_details_of_groups_that_cannot_be_judged() {
+        let notes = [("A.", true), ("B.", false)]
+            .map(|(text, undecided)| json!({"text": text, "undecided": undecided}));
+        let answer = json!({"summary": "No finding.", "findings": [], "notes": notes});
+        assert_eq!(render(&answer, false), "No finding.\nNote: B.");
+        assert_eq!(render(&answer, true), "No finding.\nNote: A.\nNote: B.");
+    }
 }

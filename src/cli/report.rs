@@ -17,7 +17,7 @@ const ALWAYS_SHOWN: [&str; 1] = ["committed"];
 pub(super) fn print(
     mut out: Vec<u8>,
     is_json: bool,
-    render: fn(&Value) -> String,
+    render: impl Fn(&Value) -> String,
 ) -> Result<(), Failure> {
     if !is_json {
         let report =

@@ -53,6 +53,7 @@ fn write_concern(concern: &Concern, object: &mut Object<'_>) {
         .text("cause", concern.cause)
         .text("severity", concern.rank.severity())
         .flag("harm_seen", concern.rank <= Rank::PastHarm)
+        .flag("undecided", concern.rank == Rank::Undecided)
         .bytes("group", concern.group.as_deref())
         .some_text("topic", concern.topic.as_deref())
         .some_number("partition", concern.record.map(|record| record.0))

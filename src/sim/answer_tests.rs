@@ -334,6 +334,9 @@ pub(super) async fn traffic(
     }
 }
 
+/// A new group that closes sooner was only a look at its topics.
+pub(super) const SERVICE_SECONDS: u32 = 610;
+
 /// Runs a consumer under traffic, from these offsets, and closes it.
 pub(super) async fn serve(
     sim: &Sim,
@@ -553,7 +556,7 @@ fn a_redeployed_live_view_has_skipped_only_the_records_between_its_instances() {
             let causes = (missed > 0).then_some("started_at_end");
             let answer = expect(&mut admin, "WHY", causes.as_slice()).await;
             let answer = answer.to_string();
-            assert!(!answer.contains("cannot tell yet"), "{answer}");
+            assert!(!answer.contains("cannot be judged yet"), "{answer}");
             // The other partition has five records from before the first instance.
             assert!(
                 missed == 0 || answer.contains("after 7 existing"),

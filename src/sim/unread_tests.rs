@@ -1,9 +1,9 @@
-//! Records that no consumer gets, although every running group is up to date.
+//! Records that no consumer gets, although every running consumer is up to date.
 
 use super::answer_tests::{expect, serve, traffic};
 use super::connection::Connection;
 use super::diagnosis_tests::{Member, scenario};
-use super::verdict_tests::alarms;
+use super::verdict_tests::{alarms, expect_groups};
 use super::world::Sim;
 
 /// The group `g` has read the one record of `signups`, and restarted with only `orders`.
@@ -17,105 +17,109 @@ async fn drop_signups(sim: &Sim, admin: &mut Connection) -> Member {
     Member::start(sim, &["orders"], &[5, 5]).await
 }
 
-async fn put_signups(admin: &mut Connection, count: usize) {
-    for _ in 0..count {
-        admin.must("PUT signups x").await;
+/// Both topics get records, and the member follows `orders`.
+async fn write_both(sim: &Sim, end: &mut i64, seconds: u32, member: &mut Member) {
+    for _ in 0..seconds / 10 {
+        sim.connect("signups").await.must("PUT signups x").await;
+        traffic(sim, end, 10, Some(member)).await;
     }
 }
 
-async fn has_note_of_dropped_topic(admin: &mut Connection) -> bool {
-    let answer = admin.listing("WHY").await.unwrap().remove(0);
-    assert!(!answer.contains("records_deleted"), "{answer}");
-    answer.contains("dropped_topic")
-}
-
 #[test]
-fn records_in_a_topic_that_a_live_group_has_dropped_withhold_the_all_clear_without_an_alert() {
+fn a_topic_without_a_subscriber_is_judged_like_a_group_without_consumers_while_it_is_written() {
     scenario(async |sim, mut admin| {
         let (mut member, mut end) = (drop_signups(&sim, &mut admin).await, 5);
         traffic(&sim, &mut end, 60, Some(&mut member)).await;
-        assert!(!has_note_of_dropped_topic(&mut admin).await);
-        put_signups(&mut admin, 3).await;
-        traffic(&sim, &mut end, 620, Some(&mut member)).await;
-        for request in ["WHY", "WHY g", "WHY signups"] {
-            let answer = expect(&mut admin, request, &[]).await;
-            assert!(
-                answer["summary"].to_string().contains("wait for 1 group"),
-                "{answer}"
-            );
-            let note = answer["notes"][0].to_string();
-            for words in ["topic signups", "3 records", "10 min", "--delete-offsets"] {
-                assert!(note.contains(words), "{note}");
+        write_both(&sim, &mut end, 20, &mut member).await;
+        expect_groups(&sim, &[]).await;
+        for (seconds, severity) in [(20, "notice"), (600, "problem")] {
+            write_both(&sim, &mut end, seconds, &mut member).await;
+            let finding = &expect_groups(&sim, &["no_members"]).await["findings"][0];
+            assert_eq!(finding["severity"], severity);
+            for words in ["topic signups", "--delete-offsets", "page"] {
+                assert!(finding.to_string().contains(words), "{finding}");
             }
         }
-        let report = admin.listing("DIAGNOSE g").await.unwrap().remove(0);
-        assert!(
-            report.contains("has stopped reading topic signups"),
-            "{report}"
-        );
-        assert!(!report.contains("is up to date"), "{report}");
-        assert!(alarms(&sim).await.is_empty());
-
-        member.leave(None).await;
-        let _member = Member::start(&sim, &["orders", "signups"], &[end, 5]).await;
-        let answer = admin.listing("WHY").await.unwrap().remove(0);
-        assert!(!answer.contains("dropped_topic"), "{answer}");
+        traffic(&sim, &mut end, 280, Some(&mut member)).await;
+        expect_groups(&sim, &["no_members"]).await;
+        traffic(&sim, &mut end, 20, Some(&mut member)).await;
+        admin.must("TRIM signups/0 4").await;
+        expect_groups(&sim, &[]).await;
+        let report = admin.listing("DIAGNOSE g").await.unwrap().concat();
+        assert!(report.contains("no member subscribes to it"), "{report}");
     });
 }
 
 #[test]
-fn a_dropped_topic_is_a_problem_once_a_record_exceeds_the_limit_of_the_group() {
+fn a_quiet_topic_without_a_subscriber_is_a_problem_once_it_exceeds_the_limit_of_the_group() {
     scenario(async |sim, mut admin| {
         let (mut member, mut end) = (drop_signups(&sim, &mut admin).await, 5);
-        let limit = "CONFIGURE g max.record.wait.ms=3m";
+        let limit = "CONFIGURE g max.record.wait.ms=10m";
         admin.listing(limit).await.unwrap();
-        put_signups(&mut admin, 3).await;
-        traffic(&sim, &mut end, 150, Some(&mut member)).await;
-        assert!(has_note_of_dropped_topic(&mut admin).await);
-        assert!(alarms(&sim).await.is_empty());
-
+        write_both(&sim, &mut end, 10, &mut member).await;
+        for seconds in [60, 500] {
+            traffic(&sim, &mut end, seconds, Some(&mut member)).await;
+            expect_groups(&sim, &[]).await;
+        }
         traffic(&sim, &mut end, 60, Some(&mut member)).await;
-        let answer = expect(&mut admin, "WHY g", &["wait_exceeded"]).await;
-        let finding = answer["findings"][0].to_string();
-        for words in ["problem", "subscribes to signups", "--delete-offsets"] {
+        let finding = expect_groups(&sim, &["no_members"]).await["findings"][0].to_string();
+        for words in ["problem", "signups/0 has waited", "--delete-offsets"] {
             assert!(finding.contains(words), "{finding}");
         }
-        assert!(!alarms(&sim).await.is_empty());
     });
 }
 
 #[test]
-fn markers_and_aborted_records_in_a_dropped_topic_do_not_wait() {
+fn markers_and_aborted_records_in_a_topic_without_a_subscriber_do_not_wait() {
     scenario(async |sim, mut admin| {
         let (mut member, mut end) = (drop_signups(&sim, &mut admin).await, 5);
         for line in ["TXN BEGIN", "PUT signups x", "TXN ABORT"] {
             admin.must(line).await;
         }
         traffic(&sim, &mut end, 60, Some(&mut member)).await;
-        assert!(!has_note_of_dropped_topic(&mut admin).await);
-        admin.must("TRIM signups/0 3").await;
-        traffic(&sim, &mut end, 60, Some(&mut member)).await;
-        assert!(!has_note_of_dropped_topic(&mut admin).await);
+        expect(&mut admin, "WHY", &["aborted_records"]).await;
+        assert_eq!(alarms(&sim).await, [""; 0]);
     });
 }
 
 #[test]
-fn the_deletion_of_records_in_a_dropped_topic_is_a_finding_once() {
+fn a_loss_in_a_topic_without_a_subscriber_raises_an_alert() {
     scenario(async |sim, mut admin| {
         let (mut member, mut end) = (drop_signups(&sim, &mut admin).await, 5);
-        put_signups(&mut admin, 9).await;
-        traffic(&sim, &mut end, 30, Some(&mut member)).await;
+        write_both(&sim, &mut end, 50, &mut member).await;
         admin.must("TRIM signups/0 4").await;
-        traffic(&sim, &mut end, 10, Some(&mut member)).await;
-        let answer = expect(&mut admin, "WHY", &["records_deleted"]).await;
-        assert!(
-            answer["findings"][0].to_string().contains("3 offsets"),
-            "{answer}"
-        );
-        traffic(&sim, &mut end, 900, Some(&mut member)).await;
-        admin.must("TRIM signups/0 8").await;
-        traffic(&sim, &mut end, 10, Some(&mut member)).await;
-        assert!(has_note_of_dropped_topic(&mut admin).await);
+        let answer = expect_groups(&sim, &["records_deleted"]).await.to_string();
+        assert!(answer.contains("3 offsets"), "{answer}");
+        assert!(alarms(&sim).await[0].contains("records_deleted"));
+    });
+}
+
+#[test]
+fn a_fault_in_a_subscribed_topic_comes_first_but_hides_no_loss() {
+    scenario(async |sim, mut admin| {
+        let (mut member, mut end) = (drop_signups(&sim, &mut admin).await, 5);
+        write_both(&sim, &mut end, 400, &mut member).await;
+        admin.must("PUT orders/0 x").await;
+        member.run(&sim, 60, &[]).await;
+        expect_groups(&sim, &["not_fetching"]).await;
+        admin.must("TRIM signups/0 4").await;
+        expect(&mut admin, "WHY", &["records_deleted", "not_fetching"]).await;
+    });
+}
+
+#[test]
+fn the_time_without_a_subscriber_does_not_count_against_the_next_one() {
+    scenario(async |sim, mut admin| {
+        admin.must("PUT signups x").await;
+        serve(&sim, "g", [0, 0], &mut 5, 20).await;
+        let mut other = sim.connect("other").await;
+        other.must("CONSUME g signups ack=auto").await;
+        traffic(&sim, &mut 9, 200, None).await;
+        expect_groups(&sim, &["no_members"]).await;
+        let mut returned = sim.connect("returned").await;
+        returned.must("CONSUME g orders").await;
+        sim.sleep(10_000).await;
+        expect_groups(&sim, &[]).await;
     });
 }
 

@@ -1,6 +1,6 @@
 //! The short answer, the list behind `status` and the metrics agree on what is harm.
 
-use super::answer_tests::{expect, give_up_on_a_record, serve, traffic};
+use super::answer_tests::{SERVICE_SECONDS, expect, give_up_on_a_record, serve, traffic};
 use super::connection::Connection;
 use super::diagnosis_tests::{Member, create_orders, scenario};
 use super::machine::Machine;
@@ -32,7 +32,9 @@ pub(super) async fn expect_groups(sim: &Sim, causes: &[&str]) -> serde_json::Val
 pub(super) async fn expect_undecided(sim: &Sim, words: &str) {
     let answer = expect_groups(sim, &[]).await;
     assert!(
-        answer["summary"].to_string().contains("cannot tell yet"),
+        answer["summary"]
+            .to_string()
+            .contains("cannot be judged yet"),
         "{answer}"
     );
     assert!(answer["notes"][0].to_string().contains(words), "{answer}");
@@ -51,7 +53,7 @@ async fn refuse_writes(admin: &mut Connection, topic: &str) {
 fn a_service_that_closes_is_a_problem_only_after_the_time_for_a_deployment() {
     scenario(async |sim, _| {
         let mut end = 5;
-        serve(&sim, "g", [0, 0], &mut end, 70).await;
+        serve(&sim, "g", [0, 0], &mut end, SERVICE_SECONDS).await;
         traffic(&sim, &mut end, 25, None).await;
         expect_groups(&sim, &[]).await;
         for (seconds, severity, words) in [
@@ -71,14 +73,92 @@ fn a_service_that_closes_is_a_problem_only_after_the_time_for_a_deployment() {
 fn a_one_off_group_stays_a_note_without_an_all_clear_until_it_loses_records() {
     scenario(async |sim, _| {
         let mut end = 5;
-        serve(&sim, "g", [0, 0], &mut end, 30).await;
+        serve(&sim, "g", [0, 0], &mut end, 590).await;
         for seconds in [60, 1900] {
             traffic(&sim, &mut end, seconds, None).await;
-            expect_undecided(&sim, "joined only once").await;
+            expect_undecided(&sim, "ran only briefly").await;
         }
-        sim.connect("admin").await.must("TRIM orders/0 50").await;
+        sim.connect("admin").await.must("TRIM orders/0 150").await;
         expect_groups(&sim, &["records_deleted"]).await;
     });
+}
+
+#[test]
+fn repeated_looks_are_a_one_off_group_unless_a_member_has_crashed() {
+    let cases: [(_, &[&str]); 2] = [(true, &[]), (false, &["no_members"])];
+    for (closes, causes) in cases {
+        scenario(async move |sim, _| {
+            let mut end = 5;
+            let mut first = Member::start(&sim, &["orders"], &[0, 0]).await;
+            traffic(&sim, &mut end, 70, Some(&mut first)).await;
+            if closes {
+                first.leave(None).await;
+            }
+            drop(first);
+            sim.sleep(50_000).await;
+            serve(&sim, "g", [end, 5], &mut end, 70).await;
+            traffic(&sim, &mut end, 400, None).await;
+            expect_groups(&sim, causes).await;
+        });
+    }
+}
+
+#[test]
+fn a_new_application_that_kept_failing_and_closing_is_no_one_off_group() {
+    scenario(async |sim, _| {
+        for _ in 0..5 {
+            let mut member = Member::start(&sim, &["orders"], &[5, 2]).await;
+            member.commit(0, 5).await;
+            member.commit(1, 2).await;
+            member.run(&sim, 10, &[5, 5]).await;
+            member.leave(None).await;
+        }
+        traffic(&sim, &mut 5, 400, None).await;
+        expect_groups(&sim, &["no_members"]).await;
+    });
+}
+
+#[test]
+fn a_member_that_timed_out_is_the_cause_for_as_long_as_its_group_stays_empty() {
+    scenario(async |sim, _| {
+        let mut end = 5;
+        let mut member = Member::start(&sim, &["orders"], &[0, 0]).await;
+        traffic(&sim, &mut end, 70, Some(&mut member)).await;
+        member.leave(Some("the poll timeout has expired")).await;
+        for minutes in [1, 20, 40] {
+            pause(&sim, &mut end, minutes).await;
+            expect_groups(&sim, &["member_timed_out"]).await;
+        }
+    });
+}
+
+#[test]
+fn a_loss_previews_the_reset_of_its_partitions_and_blames_retention_only_for_its_own_deletions() {
+    let cases: [(&[&str], _, _); 3] = [
+        (&["TRIM orders/0 3"], "orders/0", false),
+        (&["TRIM orders/0 3", "TRIM orders/1 3"], "orders", false),
+        (&["ALTER orders retention.ms=1000"], "orders", true),
+    ];
+    for (requests, target, is_retention) in cases {
+        scenario(async move |sim, mut admin| {
+            serve(&sim, "g", [0, 0], &mut 0, 5).await;
+            admin.must("COMMIT g orders/1 1").await;
+            for request in requests {
+                admin.must(request).await;
+            }
+            sim.sleep(400_000).await;
+            let answer = admin.listing("WHY g").await.unwrap().concat();
+            let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();
+            let findings = answer["findings"].as_array().unwrap();
+            let loss = findings.iter().find(|it| it["cause"] == "records_deleted");
+            let loss = loss.unwrap();
+            let reset =
+                format!("mini-broker groups reset --topic={target} --to-earliest --dry-run g");
+            assert_eq!(loss["command"], reset, "{loss}");
+            let advice = loss["advice"].to_string();
+            assert_eq!(advice.contains("retention"), is_retention, "{advice}");
+        });
+    }
 }
 
 #[test]
@@ -91,7 +171,7 @@ fn only_a_new_group_of_the_same_application_replaces_another() {
     for (old, new, causes) in cases {
         scenario(async move |sim, _| {
             let mut end = 5;
-            serve(&sim, old, [0, 0], &mut end, 70).await;
+            serve(&sim, old, [0, 0], &mut end, SERVICE_SECONDS).await;
             let mut successor = Member::start_in(&sim, new, &["orders"], &[end, 5]).await;
             for seconds in [60, 1900] {
                 traffic(&sim, &mut end, seconds, Some(&mut successor)).await;
@@ -106,7 +186,7 @@ fn only_a_new_group_of_the_same_application_replaces_another() {
 fn a_release_that_closes_at_once_replaces_nothing() {
     scenario(async |sim, _| {
         let mut end = 5;
-        serve(&sim, "billing-v1", [0, 0], &mut end, 70).await;
+        serve(&sim, "billing-v1", [0, 0], &mut end, SERVICE_SECONDS).await;
         serve(&sim, "billing-v2", [end, 5], &mut end, 10).await;
         for seconds in [320, 1900] {
             traffic(&sim, &mut end, seconds, None).await;
@@ -150,6 +230,9 @@ fn after_a_restart_a_silent_group_is_undecided_for_ten_minutes() {
     sim.spawn("after", async |sim| {
         let answer = expect_groups(&sim, &[]).await.to_string();
         assert!(!answer.contains("without progress"), "{answer}");
+        let summary = "No finding. Records wait for g, which cannot be judged yet.";
+        assert!(answer.contains(summary), "{answer}");
+        assert!(answer.contains(r#""undecided":true"#), "{answer}");
         for _ in 0..2 {
             expect_undecided(&sim, "does not know").await;
             sim.sleep(310_000).await;
@@ -448,7 +531,7 @@ fn the_limit_of_findings_hides_no_stopped_service() {
             consumer.must(&request).await;
             consumers.push(consumer);
         }
-        traffic(&sim, &mut 5, 70, None).await;
+        traffic(&sim, &mut 5, SERVICE_SECONDS, None).await;
         drop(consumers);
         traffic(&sim, &mut 19, 60, None).await;
         let answer = expect_groups(&sim, &["no_members"; 12]).await;
@@ -465,6 +548,9 @@ fn the_answer_counts_the_undecided_groups_that_it_leaves_out() {
         }
         refuse_writes(&mut admin, "orders").await;
         let answer = expect(&mut admin, "WHY", &["refused"]).await;
+        let summary = answer["summary"].as_str().unwrap();
+        assert!(summary.starts_with("1 finding in"), "{summary}");
+        assert_eq!(summary.matches(", g").count(), 8, "{summary}");
         let omitted = answer["omitted"].as_str().unwrap();
         assert!(omitted.contains("2 further groups with a lag"), "{omitted}");
     });

@@ -1,6 +1,6 @@
 //! The group config `max.record.wait.ms`: a group is a problem exactly when a record has waited longer.
 
-use super::answer_tests::{expect, serve, traffic};
+use super::answer_tests::{SERVICE_SECONDS, expect, serve, traffic};
 use super::connection::Connection;
 use super::diagnosis_tests::{Member, scenario};
 use super::sink_tests::Sink;
@@ -17,7 +17,7 @@ async fn set_limit(admin: &mut Connection, value: &str) -> Vec<String> {
 
 async fn expect_all_clear(sim: &Sim) {
     let answer = expect_groups(sim, &[]).await.to_string();
-    assert!(!answer.contains("cannot tell yet"), "{answer}");
+    assert!(!answer.contains("cannot be judged yet"), "{answer}");
 }
 
 async fn expect_problem(sim: &Sim, cause: &str, words: &str) {
@@ -107,7 +107,7 @@ fn a_job_is_a_problem_exactly_when_a_record_has_waited_longer_than_its_limit() {
 fn a_guess_mentions_the_limit_without_a_command_and_any_time_ends_it_but_hides_no_loss() {
     scenario(async |sim, mut admin| {
         let mut end = 5;
-        serve(&sim, "g", [0, 0], &mut end, 70).await;
+        serve(&sim, "g", [0, 0], &mut end, SERVICE_SECONDS).await;
         pause(&sim, &mut end, 10).await;
         let answer = expect_groups(&sim, &["no_members"]).await;
         let finding = &answer["findings"][0];
@@ -125,7 +125,7 @@ fn a_guess_mentions_the_limit_without_a_command_and_any_time_ends_it_but_hides_n
 fn a_limit_covers_a_group_that_had_long_stopped_when_it_was_set() {
     scenario(async |sim, mut admin| {
         run_and_pause(&sim, &mut 5, 45).await;
-        expect_undecided(&sim, "joined only once").await;
+        expect_undecided(&sim, "ran only briefly").await;
         set_limit(&mut admin, "40m").await;
         sim.sleep(6000).await;
         expect_problem(&sim, "no_members", "waited for 45 min").await;

@@ -103,7 +103,7 @@ impl Concern {
         }
     }
 
-    pub(in crate::broker) fn of_warning(kind: &str, message: &str) -> Self {
+    pub(crate) fn of_warning(kind: &str, message: &str) -> Self {
         let rank = match kind {
             "offsets_damaged" | "records_cut" | "segments_overlap" => Rank::PastHarm,
             "disk_space" | "limits" => Rank::Problem,
@@ -176,7 +176,7 @@ impl Concern {
     pub(super) fn is_about_unconsumed(&self) -> bool {
         matches!(
             self.cause,
-            "dropped_topic" | "gap_after_rename" | "records_deleted" | "unknown_wait"
+            "gap_after_rename" | "records_deleted" | "unknown_wait"
         )
     }
 
@@ -210,8 +210,7 @@ impl Concern {
     fn is_stop(&self) -> bool {
         let is_setting =
             self.rank == Rank::Pattern && !matches!(self.cause, "member_lost" | "no_members");
-        let is_separate = matches!(self.cause, "started_at_end" | "dropped_topic");
-        !is_setting && self.rank > Rank::PastHarm && !is_separate
+        !is_setting && self.rank > Rank::PastHarm && self.cause != "started_at_end"
     }
 }
 
@@ -256,21 +255,22 @@ impl Answer {
     ) -> Self {
         concerns.order_by_key(|concern| concern.rank);
         let mut answer = Self::default();
-        let (mut further, mut undecided) = (0, 0);
+        let (mut further, mut undecided) = (0, Vec::new());
         for concern in concerns {
             let mut earlier = answer.findings.iter().chain(&answer.notes);
             if earlier.any(|it| concern.repeats(it)) {
                 continue;
             }
             let shown = answer.findings.len() + answer.notes.len();
-            // A group has a note for each topic that it has stopped reading, but counts once.
-            let is_counted = |it: &Concern| it.group.is_some() && it.group == concern.group;
-            undecided += usize::from(
-                concern.rank == Rank::Undecided && !answer.notes.iter().any(is_counted),
-            );
+            if concern.rank == Rank::Undecided
+                && let Some(name) = concern.group.as_deref().map(as_word)
+                && !undecided.contains(&name)
+            {
+                undecided.push(name);
+            }
             match concern.rank {
                 Rank::Note if shown < NOTES_MAX => answer.notes.push(concern),
-                Rank::Undecided if undecided <= FINDINGS_MAX => answer.notes.push(concern),
+                Rank::Undecided if undecided.len() <= FINDINGS_MAX => answer.notes.push(concern),
                 Rank::Undecided | Rank::Note => {}
                 rank if rank <= Rank::Problem => answer.findings.push(concern),
                 // Strangers can cause any number of harmless refusals.
@@ -280,16 +280,22 @@ impl Answer {
             }
         }
         answer.summary = match answer.findings.len() + further {
-            0 if undecided > 0 => format!(
-                "Records wait for {}, and the broker cannot tell yet whether that is a fault.",
-                counted(undecided, "group")
-            ),
+            0 if !undecided.is_empty() => "No finding.".to_owned(),
             0 if answer.notes.is_empty() => format!("Nothing unusual in {scope}."),
             0 => format!("No fault in {scope}, but this may explain what you see."),
             count => format!("{} in {scope}.", counted(count, "finding")),
         };
-        if let more @ 1.. = undecided.saturating_sub(FINDINGS_MAX) {
+        if let more @ 1.. = undecided.len().saturating_sub(FINDINGS_MAX) {
+            undecided.truncate(FINDINGS_MAX);
             omitted.insert(0, counted(more, "further group") + " with a lag");
+        }
+        if let Some(last) = undecided.pop() {
+            let and = if undecided.is_empty() { "" } else { " and " };
+            answer.summary = format!(
+                "{} Records wait for {}{and}{last}, which cannot be judged yet.",
+                answer.summary,
+                undecided.join(", ")
+            );
         }
         if further > 0 {
             omitted.insert(0, counted(further, "further finding"));

@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::arrivals::{Arrivals, Delay};
-use super::dropped_topics::DroppedTopics;
-use super::facts::{Facts, Partition, distance};
+use super::facts::{Facts, Partition, distance, missed_offsets};
 use super::first_record::OldestRecords;
 use super::members::{Exit, Members};
 use super::positions::{POSITIONS_MAX, Positions};
@@ -151,11 +150,12 @@ pub(super) struct Evidence {
     pub(super) refusal: Option<Denial>,
     /// When a sample last found deleted records that were not consumed, and how many.
     pub(super) deleted: Option<(Duration, u64)>,
+    /// A partition in which it found them.
+    pub(super) deleted_in: Option<PartitionKey>,
     pub(super) members: Members,
     pub(super) short_commits: ShortCommits,
     pub(super) positions: Positions,
     pub(super) retention: RetentionRisk,
-    pub(super) dropped_topics: DroppedTopics,
     pub(super) gaps: Gaps,
     pub(super) oldest_records: OldestRecords,
     /// For at most [`POSITIONS_MAX`] partitions, unless the group has a limit.
@@ -164,8 +164,6 @@ pub(super) struct Evidence {
     pub(super) delay: Option<Delay>,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
-    /// When a sample last found new records.
-    pub(super) last_arrival: Option<Duration>,
     waits: HashMap<PartitionKey, Wait>,
     advances: HashMap<PartitionKey, Advance>,
     /// The longest recent wait that ended with progress, and when it did.
@@ -285,7 +283,7 @@ impl Evidence {
     pub(super) fn was_stuck_at(&self, key: PartitionKey, offset: i64) -> bool {
         let pair = self.waits.get(&key).zip(self.members.departures.back());
         let closed = pair.filter(|(it, last)| it.position == offset && last.exit() == Exit::Closed);
-        closed.is_some_and(|(wait, last)| wait.since + SAMPLE_INTERVAL <= last.at)
+        closed.is_some_and(|(it, last)| it.is_subscribed && it.since + SAMPLE_INTERVAL <= last.at)
     }
 
     /// A consumer has started at a new offset of this partition.
@@ -297,6 +295,7 @@ impl Evidence {
         self.waits
             .get(&partition.key)
             .filter(|wait| wait.position == partition.next)
+            .filter(|wait| wait.is_subscribed == partition.is_subscribed)
     }
 
     /// See [`Wait::start`].
@@ -404,7 +403,7 @@ impl Evidence {
     fn note_arrivals(&mut self, facts: &Facts<'_>, now: Duration) {
         let mut known = std::mem::take(&mut self.arrival_times);
         let most = facts.max_wait.map_or(POSITIONS_MAX, |_| usize::MAX);
-        for partition in facts.partitions.iter().take(most) {
+        for partition in facts.watched().take(most) {
             let position = self.position(partition);
             let arrivals = known.remove(&partition.key);
             let mut arrivals = arrivals
@@ -456,12 +455,15 @@ impl Evidence {
             lag: 0,
         };
         let (mut longest, mut room) = (Duration::ZERO, WAITS_MAX - self.waits.len());
-        for partition in &facts.partitions {
+        for partition in facts.watched() {
             let (unread, kept) = (self.unread(partition), self.wait(partition).copied());
-            sample.consumed += i128::from(partition.end) - i128::from(unread);
-            sample.lag += i128::from(unread);
             let ended = self.waits.get(&partition.key).filter(|_| kept.is_none());
-            longest = longest.max(now.saturating_sub(ended.map_or(now, |wait| wait.since)));
+            if partition.is_subscribed {
+                sample.consumed += i128::from(partition.end) - i128::from(unread);
+                sample.lag += i128::from(unread);
+                let since = ended.filter(|it| it.is_subscribed).map(|it| it.since);
+                longest = longest.max(now.saturating_sub(since.unwrap_or(now)));
+            }
             let has_turn = room > 0 && (ended.is_none() || self.waits.len() < WAITS_MAX);
             if partition.next < partition.end && (kept.is_some() || has_turn) {
                 room -= usize::from(kept.is_none());
@@ -475,6 +477,7 @@ impl Evidence {
                 let wait = Wait {
                     fetched: is_fetched.then_some(fetched),
                     position: partition.next,
+                    is_subscribed: partition.is_subscribed,
                     since: waiting.map_or(now, |wait| wait.since),
                     end: waiting.map_or(partition.end, |wait| wait.end),
                     start: self.start(partition),
@@ -495,9 +498,11 @@ impl Evidence {
         let last_commit = self.last_commit;
         self.discount_skipped(facts, sample);
         self.note_progress(sample, waited, facts.partitions.len());
-        let deleted = facts.jobs.deleted + facts.deleted();
+        let deleted = facts.jobs.deleted + missed_offsets(&facts.partitions);
         if deleted > 0 && is_reading {
             self.deleted = Some((now, deleted));
+            let overtaken = facts.partitions.iter().find(|it| it.deleted() > 0);
+            self.deleted_in = overtaken.map(|it| it.key);
         } else if deleted > 0 {
             // Retention has moved the position.
             self.last_commit = last_commit;
@@ -556,9 +561,6 @@ impl Evidence {
         let ends = sample.consumed + sample.lag;
         self.arrivals = (ends, u64::try_from(ends - self.arrivals.0).unwrap_or(0));
         let is_same = std::mem::replace(&mut self.sampled_partitions, partitions) == partitions;
-        if is_same && self.arrivals.1 > 0 {
-            self.last_arrival = Some(now);
-        }
         if !is_same || before > Some(sample.consumed) {
             self.samples.clear();
         } else if before.is_some_and(|before| before < sample.consumed) {
@@ -625,7 +627,8 @@ impl Evidence {
         let delay = wait.unwrap_or_default().max(2 * SAMPLE_INTERVAL) + uncommitted;
         let window = last.at.saturating_sub(from.at);
         let previous = self.samples.iter().nth_back(1)?;
-        let left_by_commits = self.waits.values().map(|it| distance(it.position, it.end));
+        let waits = self.waits.values().filter(|it| it.is_subscribed);
+        let left_by_commits = waits.map(|it| distance(it.position, it.end));
         let is_outpaced = previous.at + PATIENCE / 2 <= last.at
             && self.reading_since.is_some_and(|since| since <= from.at)
             && self.members.last_join <= Some(from.at)

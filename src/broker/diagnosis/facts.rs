@@ -13,6 +13,7 @@ use crate::broker::Refusal;
 use crate::broker::groups::view::MemberSession;
 pub(super) use crate::broker::read::batch_fetch::PartitionFetch as Fetch;
 use crate::broker::read::jumps::Jump;
+use crate::storage::cleanup::retention::Reason;
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -48,10 +49,8 @@ pub(super) struct Facts<'a> {
     pub(super) lag: u64,
     /// Those that the members subscribe to. Without members, those with a committed offset, and those of topics that the last members left without one.
     pub(super) partitions: Vec<Partition<'a>>,
-    /// Whether it has offsets in a topic to which none of its Kafka members subscribes.
-    pub(super) has_dropped_topic: bool,
-    /// The longest wait of a record in such a topic, and that topic.
-    pub(super) dropped_wait: Option<(Duration, &'a str)>,
+    /// Those of the topics in which it has offsets, but to which none of its members subscribes.
+    pub(super) dropped: Vec<Partition<'a>>,
     /// A topic of the group that could not be opened at all.
     pub(super) unserved: Option<&'a str>,
     /// Whether topics of the group are hidden. Figures that cover the whole group are then omitted.
@@ -76,7 +75,7 @@ pub(super) enum Role {
     Missing,
     /// It had stopped long before the last shutdown.
     Abandoned,
-    /// It joined only once, briefly, and closed.
+    /// All its members closed soon after it was created.
     OneOff,
     /// A new group of the same application reads its topics.
     Replaced,
@@ -92,6 +91,8 @@ pub(super) struct Partition<'a> {
     /// The broker's uptime since that commit; zero without one.
     pub(super) commit_age: Duration,
     pub(super) earliest: i64,
+    /// What last moved `earliest`; `None` if nothing has since the broker started.
+    pub(super) deleted_by: Option<Reason>,
     /// The group's position and the end that it can read, as in its lag.
     pub(super) next: i64,
     pub(super) end: i64,
@@ -102,7 +103,9 @@ pub(super) struct Partition<'a> {
     pub(super) is_offline: bool,
     pub(super) is_damaged: bool,
     pub(super) is_compacted: bool,
-    /// False in a topic whose last CONSUME has ended.
+    /// Whether its topic has got records lately.
+    pub(super) is_written: bool,
+    /// False in [`Facts::dropped`].
     pub(super) is_subscribed: bool,
     /// False in a topic in which the group has neither an assignment nor an offset.
     pub(super) is_in_lag: bool,
@@ -158,7 +161,13 @@ pub(super) struct Transaction {
     pub(super) silence: Option<Duration>,
 }
 
-impl Facts<'_> {
+impl<'a> Facts<'a> {
+    /// The partitions in which waiting is timed: `partitions`, and the dropped ones that may count.
+    pub(super) fn watched(&self) -> impl Iterator<Item = &Partition<'a>> {
+        let all = self.partitions.iter().chain(&self.dropped);
+        all.filter(|it| it.is_subscribed || it.is_written || self.max_wait.is_some())
+    }
+
     /// The workers of a queue own no partitions.
     pub(super) fn owner(&self, partition: &Partition<'_>) -> Option<&Member<'_>> {
         let index = partition.owner.filter(|_| partition.jobs.is_none())?;
@@ -170,18 +179,6 @@ impl Facts<'_> {
         !self.is_filtered
             && !self.partitions.is_empty()
             && self.partitions.iter().all(|it| it.committed.is_none())
-    }
-
-    /// The offsets that the group has missed, in the topics where deletion has passed one of its commits.
-    /// A partition without a commit proves no loss by itself, because some readers never commit.
-    pub(super) fn deleted(&self) -> u64 {
-        let missed = |it: &Partition<'_>| match (it.committed, it.position.first_offset) {
-            (None, Some(first)) => distance(first, it.earliest),
-            _ => it.deleted(),
-        };
-        let topics = self.partitions.chunk_by(|a, b| a.topic == b.topic);
-        let overtaken = topics.filter(|topic| topic.iter().any(|it| it.deleted() > 0));
-        overtaken.flatten().map(missed).sum()
     }
 
     /// Whether a worker of the queue holds a lock.
@@ -268,6 +265,18 @@ impl Partition<'_> {
             distance(committed, self.earliest)
         }
     }
+}
+
+/// The offsets that the group has missed, in the topics where deletion has passed one of its commits.
+/// A partition without a commit proves no loss by itself, because some readers never commit.
+pub(super) fn missed_offsets(partitions: &[Partition<'_>]) -> u64 {
+    let missed = |it: &Partition<'_>| match (it.committed, it.position.first_offset) {
+        (None, Some(first)) => distance(first, it.earliest),
+        _ => it.deleted(),
+    };
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+    let overtaken = topics.filter(|topic| topic.iter().any(|it| it.deleted() > 0));
+    overtaken.flatten().map(missed).sum()
 }
 
 /// The offsets from `from` up to `to`; 0 if there are none.

@@ -13,6 +13,8 @@ const RESTART_TIME: Duration = Duration::from_mins(2);
 const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
 /// A longer `max.poll.interval.ms` means "no limit", and widens no time window further.
 const POLL_WINDOW_MAX: Duration = Duration::from_mins(30);
+/// Generations of members that make a loop.
+const LOOP_MIN: u32 = 3;
 const DEPARTURES_MAX: usize = 8;
 const CONTACTS_MAX: usize = 1024;
 
@@ -249,6 +251,22 @@ impl Members {
 
     pub(super) fn last_exit(&self) -> Option<Exit> {
         self.departures.back().map(Departure::exit)
+    }
+
+    pub(super) fn has_timed_out(&self) -> bool {
+        matches!(self.last_exit(), Some(Exit::PollTimeout | Exit::Silent))
+    }
+
+    /// Whether members have left, and each of them had closed by this time.
+    pub(super) fn have_all_closed_by(&self, time: Duration) -> bool {
+        let mut all = self.departures.iter();
+        // A full list may have lost earlier ones.
+        (1..DEPARTURES_MAX).contains(&all.len())
+            && all.all(|it| it.exit() == Exit::Closed && it.at <= time)
+    }
+
+    pub(super) fn is_looping(&self) -> bool {
+        self.churn.0 >= LOOP_MIN
     }
 
     pub(super) fn has_failed(&self) -> bool {

@@ -9,7 +9,6 @@ pub(super) mod answer;
 mod arrivals;
 mod backlog;
 mod causes;
-mod dropped_topics;
 mod evidence;
 mod facts;
 mod fetches;
@@ -333,6 +332,7 @@ impl<F: Fs> Broker<F> {
             let refused_at = evidence.refusal.as_ref().map(|refusal| refusal.at);
             let used_at = evidence.last_commit.max(Some(evidence.last_active));
             let is_kept = is_within(used_at, RETENTION + pause, now)
+                || evidence.members.has_timed_out()
                 || self.groups.configs.max_record_wait(&group).is_some();
             if exists && is_kept || is_within(refused_at, RETENTION, now) {
                 self.observations.groups.insert(group, evidence);
@@ -363,7 +363,6 @@ impl<F: Fs> Broker<F> {
         // With a budget of its own, because the verdict on the group depends on it.
         let own_budget = Budget::new(work::PHASE / 4);
         self.find_oldest_records(near_limit, &mut evidence.oldest_records, own_budget, now);
-        self.sample_dropped_topics(group, &mut evidence.dropped_topics, budget, now);
         self.search_gaps(gaps, &mut evidence.gaps, budget);
     }
 }

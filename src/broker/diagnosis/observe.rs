@@ -9,6 +9,7 @@ use super::evidence::{Client, Evidence, RECENT, SAMPLE_INTERVAL};
 use super::facts::{Facts, Fetch, Member, Partition, Presence, Transaction, distance};
 use super::jumps::{GO_BACK, JumpReport, latest_jump};
 use super::renames::gap_concern;
+use super::roles::DEPLOYMENT;
 use super::{Viewer, is_within};
 use crate::api::{GroupKind, GroupState, Now, as_word};
 use crate::auth::quota::Direction;
@@ -79,8 +80,7 @@ impl<F: Fs> Broker<F> {
         rank(&mut diagnosis, &facts, evidence, with_report, now.mono);
         if with_report {
             let mut report = self.report(&facts, evidence, viewer, now.mono);
-            let mut unread =
-                self.dropped_topic_concerns(group, &evidence.dropped_topics, sees, now.mono);
+            let mut unread = Vec::new();
             if let Some(gap) = gap_concern(&facts, &evidence.gaps, sees, now.mono) {
                 // Its reset repeats fewer records than one to the earliest offsets.
                 diagnosis
@@ -223,19 +223,11 @@ impl<F: Fs> Broker<F> {
             let is_subscribed = subscribed
                 .as_ref()
                 .is_none_or(|topics| topics.contains(topic));
-            // Kafka's members subscribe together, so their other offsets are left over. Each CONSUME has its own topic.
-            let is_dropped = !is_subscribed && summary.kind != GroupKind::Line;
             if !sees(Resource::Topic(topic.as_bytes())) {
-                facts.is_filtered |= !is_dropped;
+                facts.is_filtered |= is_subscribed;
                 continue;
             }
-            if is_dropped {
-                let wait = evidence.dropped_topics.wait(topic, now);
-                facts.dropped_wait = facts.dropped_wait.max(wait.map(|wait| (wait, topic)));
-                facts.has_dropped_topic = true;
-                continue;
-            }
-            if self.store.logs.unserved.contains_key(topic) {
+            if is_subscribed && self.store.logs.unserved.contains_key(topic) {
                 facts.unserved = Some(topic);
             }
             let first = Place::new(group, topic, 0);
@@ -249,18 +241,37 @@ impl<F: Fs> Broker<F> {
                 let own = places.take_while(|place| (place.group, place.topic) == (group, topic));
                 own.map(|place| place.partition).collect()
             };
+            let is_written = self.is_written(topic);
             for partition in numbers {
                 let place = Place { partition, ..first };
-                let found = self.partition(place, &facts, is_subscribed, is_in_lag, evidence);
-                facts.partitions.extend(found);
+                let found = self.partition(
+                    place,
+                    &facts,
+                    is_subscribed,
+                    is_in_lag,
+                    is_written,
+                    evidence,
+                );
+                if is_subscribed {
+                    facts.partitions.extend(found);
+                } else {
+                    facts.dropped.extend(found);
+                }
             }
         }
         self.add_role(&mut facts, evidence, sees, now);
         facts
     }
 
+    fn is_written(&self, topic: &str) -> bool {
+        let logs = &self.store.logs;
+        let keys = logs.partition_keys(topic).iter();
+        let last_ms = keys.filter_map(|&key| logs.log(key)?.last_write_ms()).max();
+        last_ms.is_some_and(|ms| self.uptime_since(ms) <= DEPLOYMENT)
+    }
+
     /// The topics that the group's members read; `None` without members, or if the broker cannot tell.
-    pub(super) fn subscriptions(&self, group: &[u8]) -> Option<BTreeSet<&str>> {
+    fn subscriptions(&self, group: &[u8]) -> Option<BTreeSet<&str>> {
         let view = self.groups.group_view(group)?;
         let members = view.summary().members;
         work::charge(members * 4 * work::ITEM);
@@ -273,6 +284,7 @@ impl<F: Fs> Broker<F> {
         facts: &Facts<'_>,
         is_subscribed: bool,
         is_in_lag: bool,
+        is_written: bool,
         evidence: &Evidence,
     ) -> Option<Partition<'a>> {
         work::charge(8 * work::ITEM);
@@ -319,6 +331,7 @@ impl<F: Fs> Broker<F> {
             committed,
             commit_age: committed_ms.map_or(Duration::ZERO, |ms| self.uptime_since(ms)),
             earliest: log.log_start_offset(),
+            deleted_by: log.last_deletion().map(|(_, reason)| reason),
             next,
             end,
             held,
@@ -326,6 +339,7 @@ impl<F: Fs> Broker<F> {
             is_offline: log.is_offline(),
             is_damaged: log.is_damaged(),
             is_compacted: log.config().cleanup.compacts(),
+            is_written,
             is_subscribed,
             is_in_lag,
             owner: None,

@@ -209,7 +209,8 @@ impl<F: Fs> Broker<F> {
         }
         let first_table_note = notes.len();
         let topics = self.topic_rows(facts, viewer, &mut notes);
-        let partitions = select(&facts.partitions, "partition", &mut notes, |it| {
+        let partitions: Vec<_> = facts.partitions.iter().chain(&facts.dropped).collect();
+        let partitions = select(&partitions, "partition", &mut notes, |it| {
             Reverse((evidence.stall(it, now), distance(it.next, it.end)))
         });
         let members = select(&facts.roster, "member", &mut notes, |it| it.presence);
@@ -251,8 +252,9 @@ impl<F: Fs> Broker<F> {
         notes: &mut Vec<String>,
     ) -> Vec<TopicRow> {
         let existing = facts.partitions.chunk_by(|a, b| a.topic == b.topic);
-        let existing =
-            existing.filter_map(|partitions| Some((partitions.first()?.topic, partitions)));
+        let existing = existing
+            .chain(facts.dropped.chunk_by(|a, b| a.topic == b.topic))
+            .filter_map(|partitions| Some((partitions.first()?.topic, partitions)));
         let missing = facts.missing_topics.iter().map(|name| (*name, &[][..]));
         let topics: Vec<(&str, &[Partition<'_>])> = missing.chain(existing).collect();
         let assigned = |all: &[Partition<'_>]| all.iter().filter(|it| it.owner.is_some()).count();
@@ -279,6 +281,8 @@ impl<F: Fs> Broker<F> {
                 Some(with_similar("does not exist", name))
             } else if partitions.iter().any(|it| it.is_offline) {
                 Some("has an offline partition".to_owned())
+            } else if partitions.iter().any(|it| !it.is_subscribed) {
+                Some("no member subscribes to it".to_owned())
             } else if is_compacted && records > 0 {
                 Some(
                     "compacted: older records of a key are removed, but still counted here"

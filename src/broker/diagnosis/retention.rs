@@ -27,7 +27,7 @@ impl<F: Fs> Broker<F> {
         let (mut risk, mut backlogs) = (RetentionRisk::default(), Vec::new());
         // Clients work off one partition at a time, so the sums of the rates decide.
         let (mut consumed, mut produced) = (0_u64, 0_u64);
-        for partition in &facts.partitions {
+        for partition in facts.watched() {
             let (key, end, unread) = (partition.key, partition.end, evidence.unread(partition));
             let is_watched = unread > 0 && self.is_in_use(facts, partition);
             let Some(committed) = partition.committed.filter(|_| is_watched) else {
@@ -159,8 +159,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn retention_note(&self, facts: &Facts<'_>, evidence: &Evidence) -> Option<String> {
         // A single offset is often a transaction marker.
         let mut lagging = facts
-            .partitions
-            .iter()
+            .watched()
             .filter(|it| it.jobs.is_none() && it.committed.is_some() && evidence.unread(it) > 1);
         lagging.find_map(|partition| {
             let (log, offset) = (self.store.logs.log(partition.key)?, partition.next);

@@ -8,7 +8,6 @@ use super::evidence::{Evidence, with_margin};
 use super::facts::{Facts, Partition, Role};
 use super::first_record::Search;
 use super::hash;
-use super::members::Exit;
 use super::renames::{Gap, recent_start};
 use crate::api::{GroupKind, PartitionKey};
 use crate::auth::Resource;
@@ -21,7 +20,7 @@ use crate::work;
 const SIBLINGS_MAX: usize = 64;
 /// A shorter number may name a site or shard.
 const GENERATED_BYTES_MIN: usize = 4;
-const ONE_OFF_MAX: Duration = Duration::from_mins(1);
+const ONE_OFF_MAX: Duration = Duration::from_mins(10);
 /// For how long a deployment may run two instances of a service, or none.
 pub(super) const DEPLOYMENT: Duration = Duration::from_mins(5);
 /// Groups that begin within this time are peers.
@@ -196,14 +195,11 @@ impl<F: Fs> Broker<F> {
     }
 }
 
-/// Whether the only consumer that has left the group closed within [`ONE_OFF_MAX`].
+/// Whether every member closed within [`ONE_OFF_MAX`] of the group's creation. An application that
+/// keeps failing may close its consumer too.
 fn has_one_brief_run(evidence: &Evidence) -> bool {
-    let departures = &evidence.members.departures;
-    let has_joined_once = evidence.created.is_some() && departures.len() == 1;
-    let only = departures
-        .front()
-        .filter(|it| has_joined_once && it.exit() == Exit::Closed);
-    only.is_some_and(|it| it.lifetime().is_some_and(|time| time < ONE_OFF_MAX))
+    let (members, created) = (&evidence.members, evidence.created);
+    created.is_some_and(|at| members.have_all_closed_by(at + ONE_OFF_MAX)) && !members.is_looping()
 }
 
 fn words(name: &[u8]) -> impl Iterator<Item = &[u8]> {

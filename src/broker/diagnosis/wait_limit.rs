@@ -20,7 +20,7 @@ pub(super) fn near_limit(
     let Some(limit) = facts.max_wait else {
         return Vec::new();
     };
-    let near = facts.partitions.iter().filter_map(|partition| {
+    let near = facts.watched().filter_map(|partition| {
         let position = evidence.position(partition);
         let age = evidence.age(partition, position, now + SAMPLE_INTERVAL)?;
         let may_exceed = age > limit || evidence.is_arrival_unknown(partition, position);

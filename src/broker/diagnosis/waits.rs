@@ -12,6 +12,8 @@ const SHORT_WAIT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wait {
     pub(super) position: i64,
+    /// A wait starts over when the topic loses its last subscriber, or gets one again.
+    pub(super) is_subscribed: bool,
     pub(super) since: Duration,
     /// The end of the partition at that time.
     pub(super) end: i64,

@@ -100,6 +100,12 @@ class Observer:
 
 def open_shop(shop: Shop, observer: Observer) -> None:
     shop.create_topics()
+    # The mailer is older than this run of the broker. A new group that closes within ten minutes
+    # is taken for a look at its topics, and is no finding.
+    for partition in range(3):
+        shop.server.ask(f"COMMIT mailer shipments/{partition} 0")
+    shop.server.kill()
+    shop.server.restart()
     # A retired group has only offsets.
     for partition in range(3):
         shop.server.ask(f"COMMIT legacy-export orders/{partition} 0")

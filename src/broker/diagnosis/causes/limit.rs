@@ -8,7 +8,7 @@ use crate::api::units::duration_in_words;
 use crate::broker::diagnosis::answer::{Concern, Rank};
 use crate::broker::diagnosis::evidence::Evidence;
 use crate::broker::diagnosis::facts::{Facts, Partition};
-use crate::broker::diagnosis::{dropped_topics, span};
+use crate::broker::diagnosis::span;
 
 /// It has no command, because a pasted one would hide a real outage.
 const MENTION: &str = "If such waits are normal for this group, state how long they may last in its config max.record.wait.ms.";
@@ -20,7 +20,7 @@ fn in_words(limit: Duration) -> String {
     i64::try_from(limit.as_millis()).map_or_else(|_| "any time".to_owned(), duration_in_words)
 }
 
-impl Case<'_> {
+impl<'a> Case<'a> {
     /// The advice for a finding that rests on a guess, unless the group has a limit.
     pub(super) fn guessed(&self, advice: &str) -> String {
         match self.facts.max_wait {
@@ -64,27 +64,37 @@ impl Case<'_> {
         }
     }
 
+    /// The partition with the longest wait, if that exceeds the limit.
+    pub(super) fn excess(&self) -> Option<(&'a Partition<'a>, Duration)> {
+        let limit = self.facts.max_wait?;
+        let waits = self.partitions();
+        let waits = waits.filter_map(|it| Some((it, self.record_wait(it)?)));
+        let longest = waits.max_by_key(|(_, wait)| *wait);
+        longest.filter(|(_, wait)| *wait > limit)
+    }
+
     pub(super) fn apply_limit(&self, diagnosis: &mut Diagnosis) {
         let Some(limit) = self.facts.max_wait else {
             return;
         };
-        let waits = self.partitions();
-        let waits = waits.filter_map(|it| Some((it, self.record_wait(it)?)));
-        let longest = waits.max_by_key(|(_, wait)| *wait);
-        if let Some((partition, wait)) = longest.filter(|(_, wait)| *wait > limit) {
+        if let Some((partition, wait)) = self.excess() {
             if !explains_wait(diagnosis) {
                 let records = waiting(partition, self.evidence.unread(partition));
-                set_own_cause(diagnosis, format!("{records}."), ADVICE);
+                diagnosis.cause = Cause::WaitExceeded;
+                diagnosis.evidence.insert(0, format!("{records}."));
+                diagnosis.advice = Some(ADVICE.to_owned());
+                (diagnosis.detail, diagnosis.command) = (None, None);
                 diagnosis.place = Some(partition.place(self.evidence.position(partition)));
             }
-            report_excess(diagnosis, &partition.to_string(), wait, limit);
-        } else if let Some((wait, topic)) = self.facts.dropped_wait.filter(|it| it.0 > limit) {
-            // Whatever else the group does, it is not the reason for this wait.
-            if !diagnosis.is_problem || self.is_about_waiting(diagnosis) {
-                let evidence = format!("No member subscribes to {topic} any more.");
-                set_own_cause(diagnosis, evidence, dropped_topics::ADVICE);
-            }
-            report_excess(diagnosis, topic, wait, limit);
+            let sentence = format!(
+                "A record of {partition} has waited for {}, and max.record.wait.ms allows {}.",
+                span(wait),
+                in_words(limit)
+            );
+            diagnosis.backlog = Some(format!(" {sentence}"));
+            diagnosis.evidence.push(sentence);
+            diagnosis.is_problem = true;
+            diagnosis.rank = Some(diagnosis.rank.unwrap_or_default().min(Rank::Problem));
         } else if self.is_about_waiting(diagnosis) {
             let has_failed = diagnosis.is_problem && is_of_members(diagnosis.cause)
                 || !self.is_reading && self.evidence.members.has_failed();
@@ -109,7 +119,7 @@ pub(in crate::broker::diagnosis) fn unknown_wait_concern(
     now: Duration,
 ) -> Option<Concern> {
     let (limit, case) = (facts.max_wait?, Case::new(facts, evidence, now));
-    let partition = case.partitions().find(|it| {
+    let partition = facts.watched().find(|it| {
         let oldest = case.oldest_record(it);
         oldest.is_some_and(|(offset, age)| age > limit && evidence.is_arrival_unknown(it, offset))
     })?;
@@ -136,26 +146,6 @@ fn explains_wait(diagnosis: &Diagnosis) -> bool {
         Cause::OpenTransaction => diagnosis.is_problem,
         _ => true,
     }
-}
-
-fn set_own_cause(diagnosis: &mut Diagnosis, evidence: String, advice: &str) {
-    diagnosis.cause = Cause::WaitExceeded;
-    diagnosis.evidence.insert(0, evidence);
-    diagnosis.advice = Some(advice.to_owned());
-    (diagnosis.detail, diagnosis.command, diagnosis.place) = (None, None, None);
-}
-
-/// Makes the diagnosis a problem, because a record of `source` has waited for too long.
-fn report_excess(diagnosis: &mut Diagnosis, source: &str, wait: Duration, limit: Duration) {
-    let sentence = format!(
-        "A record of {source} has waited for {}, and max.record.wait.ms allows {}.",
-        span(wait),
-        in_words(limit)
-    );
-    diagnosis.backlog = Some(format!(" {sentence}"));
-    diagnosis.evidence.push(sentence);
-    diagnosis.is_problem = true;
-    diagnosis.rank = Some(diagnosis.rank.unwrap_or_default().min(Rank::Problem));
 }
 
 /// Within the limit, a fault of the members raises no alarm, but it withholds the all-clear.

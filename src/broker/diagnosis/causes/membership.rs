@@ -9,9 +9,6 @@ use crate::broker::diagnosis::members::{Departure, Exit, member_name};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::diagnosis::{is_within, span};
 
-/// Generations of members that make a loop.
-const LOOP_MIN: u32 = 3;
-
 const START_OR_RETIRE: &str = "Start a consumer, unless it runs on a schedule. If the group is no longer needed, as after a look with kcat -G, its page can remove it, which discards its offsets.";
 const SLOW_POLL: &str =
     "Raise max.poll.interval.ms, or process less between polls (max.poll.records).";
@@ -94,7 +91,7 @@ impl Case<'_> {
         } else {
             AFTERMATH
         };
-        if run < LOOP_MIN || !is_harmful || !is_within(Some(last), window, self.now) {
+        if !members.is_looping() || !is_harmful || !is_within(Some(last), window, self.now) {
             return None;
         }
         // A poll timeout shows only a few seconds after the departure.
@@ -154,7 +151,9 @@ impl Case<'_> {
         } else {
             self.longest_stall().clamp(AFTERMATH, period)
         };
-        (self.unread > 0 && is_within(Some(last.at), window, self.now)).then(|| Diagnosis {
+        let is_current = is_within(Some(last.at), window, self.now)
+            || !self.is_reading && members.has_timed_out();
+        (self.unread > 0 && is_current).then(|| Diagnosis {
             detail: exit_detail(last).map(str::to_owned),
             ..problem(
                 Cause::MemberTimedOut,
@@ -245,12 +244,12 @@ impl Case<'_> {
     }
 
     pub(super) fn no_members(&self) -> Option<Diagnosis> {
+        if self.is_reading {
+            return None;
+        }
         let (facts, evidence) = (self.facts, self.evidence);
         let in_lag = self.partitions().filter(|partition| partition.is_in_lag);
-        let unread = in_lag
-            .clone()
-            .filter(|partition| !self.is_reading || !partition.is_subscribed);
-        let most = unread.max_by_key(|partition| evidence.unread(partition));
+        let most = in_lag.clone().max_by_key(|it| evidence.unread(it));
         let most = most.filter(|partition| evidence.unread(partition) > 0);
         let lag: u64 = in_lag.map(|it| distance(it.next, it.end)).sum();
         let words = match most {
@@ -258,7 +257,7 @@ impl Case<'_> {
                 "{}, and no member is assigned to it.",
                 waiting(partition, evidence.unread(partition))
             ),
-            None if self.is_reading || facts.lag <= lag => return None,
+            None if facts.lag <= lag => return None,
             None => format!(
                 "The group has no member, and a lag of {} in partitions in which it has never committed.",
                 counted(facts.lag - lag, "record")
@@ -276,19 +275,15 @@ impl Case<'_> {
             _ => RECENT.max(evidence.allowed_pause(facts.stored_pause)),
         };
         diagnosis.is_problem = match most {
-            Some(partition) if self.is_reading => evidence.stall(partition, self.now) >= RECENT,
             None if facts.kind == GroupKind::Simple => false,
             // The records have already waited for the session of a killed member.
             _ => absence > grace || self.has_died() && self.longest_stall() >= RECENT,
         };
         // The usual short absence of its consumer does not interrupt a trend.
         let last_pause = evidence.members.last_pause.unwrap_or_default();
-        let is_brief = absence <= RECENT.min(SAMPLE_INTERVAL + last_pause);
+        let is_brief = !self.is_dropped() && absence <= RECENT.min(SAMPLE_INTERVAL + last_pause);
         if !diagnosis.is_problem && is_brief && self.trend().is_problem {
             return None;
-        }
-        if self.is_reading {
-            diagnosis.advice = Some("Start a consumer of that topic.".to_owned());
         }
         diagnosis
             .evidence

@@ -1,5 +1,6 @@
 //! The diagnosis: a function of facts, evidence and the time.
 
+mod dropped;
 mod limit;
 mod membership;
 mod progress;
@@ -10,12 +11,13 @@ use std::time::Duration;
 
 use super::answer::{Concern, FRESH, Rank, sentence};
 use super::evidence::{Evidence, SAMPLE_INTERVAL};
-use super::facts::{Facts, Partition};
+use super::facts::{Facts, Partition, missed_offsets};
 use super::jumps::{GO_BACK, latest_jump, missed_in_jumps};
 use super::report::Report;
 use super::{is_within, span};
 use crate::api::{counted, in_quotes};
 use crate::auth::shell_command;
+use crate::storage::cleanup::retention::Reason;
 
 pub(super) use limit::unknown_wait_concern;
 pub(super) use ranks::rank;
@@ -25,7 +27,7 @@ pub(super) const LATE: Duration = Duration::from_secs(15);
 /// How long a rebalance loop or a loss is reported after its last sign.
 const AFTERMATH: Duration = Duration::from_mins(1);
 
-const KEEP_UP: &str = "Raise the topic's retention, or let the consumers keep up.";
+const RESET: &str = "A consumer with auto.offset.reset=error fails until its offset is reset. To preview a reset to the oldest record that is left:";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Cause {
@@ -95,6 +97,8 @@ pub(crate) struct Diagnosis {
 
 struct Case<'a> {
     facts: &'a Facts<'a>,
+    /// Those of the facts, or of one dropped topic.
+    partitions: &'a [Partition<'a>],
     evidence: &'a Evidence,
     now: Duration,
     is_reading: bool,
@@ -151,6 +155,15 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
 fn waiting(partition: &Partition<'_>, records: u64) -> String {
     let verb = if records == 1 { "waits" } else { "wait" };
     format!("{partition}: {} {verb}", counted(records, "record"))
+}
+
+/// How to prevent the next loss in a partition.
+fn loss_advice(partition: Option<&Partition<'_>>) -> &'static str {
+    match partition.and_then(|it| it.deleted_by) {
+        Some(Reason::LogStart) => "Let whoever trims the topic wait until the group has read it.",
+        Some(_) => "Raise the topic's retention, or let the consumers keep up.",
+        None => "The broker's log says what deleted the records.",
+    }
 }
 
 fn healthy(cause: Cause, evidence: String) -> Diagnosis {
@@ -243,6 +256,7 @@ impl<'a> Case<'a> {
     fn new(facts: &'a Facts<'a>, evidence: &'a Evidence, now: Duration) -> Self {
         Self {
             facts,
+            partitions: &facts.partitions,
             evidence,
             now,
             is_reading: evidence.is_reading(facts, now),
@@ -252,7 +266,7 @@ impl<'a> Case<'a> {
     }
 
     fn partitions(&self) -> Iter<'a, Partition<'a>> {
-        self.facts.partitions.iter()
+        self.partitions.iter()
     }
 
     fn ago(&self, at: Duration) -> String {
@@ -356,20 +370,42 @@ impl<'a> Case<'a> {
             diagnosis.detail = Some("it then jumped over existing ones".to_owned());
             return Some(diagnosis.at(jump.partition, jump.partition.earliest));
         }
-        if let Some(partition) = self.partitions().find(|partition| partition.deleted() > 0) {
-            let (count, earliest) = (counted(partition.deleted(), "offset"), partition.earliest);
-            let elsewhere = match self.facts.deleted() {
-                total if total == partition.deleted() => String::new(),
-                total => format!(
-                    "; in all its partitions, the group has missed {}",
-                    counted(total, "offset")
-                ),
-            };
-            let evidence = format!(
-                "{partition} now begins at offset {earliest}, {count} after the group's position{elsewhere}."
-            );
-            return Some(problem(Cause::RecordsDeleted, evidence, KEEP_UP).at(partition, earliest));
+        self.overtaken().or_else(|| self.past_loss(window))
+    }
+
+    /// A committed offset lies before the start of its partition.
+    fn overtaken(&self) -> Option<Diagnosis> {
+        let partition = self.partitions().find(|it| it.deleted() > 0)?;
+        let (count, earliest) = (counted(partition.deleted(), "offset"), partition.earliest);
+        let elsewhere = match missed_offsets(self.partitions) {
+            total if total == partition.deleted() => String::new(),
+            total => format!(
+                "; in all its partitions, the group has missed {}",
+                counted(total, "offset")
+            ),
+        };
+        let evidence = format!(
+            "{partition} now begins at offset {earliest}, {count} after the group's position{elsewhere}."
+        );
+        let advice = loss_advice(Some(partition));
+        let mut loss = problem(Cause::RecordsDeleted, evidence, advice).at(partition, earliest);
+        // A queue moves on by itself.
+        if partition.jobs.is_some() {
+            return Some(loss);
         }
+        let mut in_topic = self.partitions().filter(|it| it.topic == partition.topic);
+        let target = if in_topic.all(|it| it.deleted() > 0) {
+            partition.topic.to_owned()
+        } else {
+            partition.to_string()
+        };
+        loss.advice = Some(format!("{advice} {RESET}"));
+        let command = format!("groups reset --topic={target} --to-earliest --dry-run");
+        Some(loss.with_command(&command, self.facts.group))
+    }
+
+    /// The group has moved on since, so a reset would only repeat records.
+    fn past_loss(&self, window: Duration) -> Option<Diagnosis> {
         // The records that the group jumped over may have been deleted since the last sample.
         let sampled = self.evidence.deleted.filter(|_| !self.facts.is_filtered);
         let losses = sampled
@@ -381,8 +417,12 @@ impl<'a> Case<'a> {
             counted(count, "offset"),
             self.ago(at)
         );
+        let partition = self.partitions().find(|it| {
+            let has_lost_jobs = it.jobs.is_some() && it.deleted_by.is_some();
+            Some(it.key) == self.evidence.deleted_in || it.jump().is_some() || has_lost_jobs
+        });
         is_within(Some(at), window, self.now)
-            .then(|| problem(Cause::RecordsDeleted, evidence, KEEP_UP))
+            .then(|| problem(Cause::RecordsDeleted, evidence, loss_advice(partition)))
     }
 
     fn jobs_failing(&self) -> Option<Diagnosis> {

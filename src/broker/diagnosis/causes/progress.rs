@@ -321,7 +321,7 @@ impl<'a> Case<'a> {
         let has_nothing = self.facts.partitions.is_empty() && !self.facts.is_filtered;
         let evidence = match (self.is_reading, has_nothing) {
             (true, true) => "The group has no partition to read.",
-            (true, false) if self.facts.has_dropped_topic => {
+            (true, false) if !self.facts.dropped.is_empty() => {
                 "No record waits in the topics that the members subscribe to."
             }
             (true, false) => "No record waits.",

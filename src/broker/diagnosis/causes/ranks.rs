@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::membership::{exit_advice, exit_detail};
 use super::progress::TREND_LAG_MIN;
-use super::{Case, Cause, Diagnosis, KEEP_UP, LATE, problem};
+use super::{Case, Cause, Diagnosis, LATE, loss_advice, problem};
 use crate::api::{GroupKind, as_word, counted, first_sentence};
 use crate::auth::shell_command;
 use crate::broker::diagnosis::answer::{Concern, FRESH, Rank};
@@ -42,11 +42,15 @@ pub(in crate::broker::diagnosis) fn rank(
     let is_missed = is_single && matches!(facts.role, Role::OneOff | Role::Abandoned);
     diagnosis.is_problem &= is_finding || is_missed;
     case.apply_limit(diagnosis);
-    if !is_single {
-        return;
+    if is_single {
+        add_surprises(diagnosis, &case);
     }
+    case.add_dropped_topics(diagnosis);
+}
+
+fn add_surprises(diagnosis: &mut Diagnosis, case: &Case<'_>) {
     case.describe_backlog(diagnosis);
-    if facts.role == Role::Replaced {
+    if case.facts.role == Role::Replaced {
         let advice =
             "If that was intended, leave it stopped: it would repeat the newer group's work.";
         (diagnosis.advice, diagnosis.command) = (Some(advice.to_owned()), None);
@@ -86,7 +90,7 @@ impl Diagnosis {
         own.into_iter().chain(surprises).collect()
     }
 
-    fn into_concern(self, rank: Rank, group: &[u8]) -> Concern {
+    pub(super) fn into_concern(self, rank: Rank, group: &[u8]) -> Concern {
         let (cause, words) = self.words();
         let detail = self.detail.map(|it| format!(": {it}")).unwrap_or_default();
         let text = format!("Group {} {words}{detail}", as_word(group));
@@ -105,14 +109,14 @@ impl Diagnosis {
 }
 
 impl<'a> Case<'a> {
-    fn rank(&self, diagnosis: &Diagnosis) -> Option<Rank> {
+    pub(super) fn rank(&self, diagnosis: &Diagnosis) -> Option<Rank> {
         let (facts, is_problem) = (self.facts, diagnosis.is_problem);
         let stall = self.longest_active_stall();
         let has_failed = self.evidence.members.has_failed();
         let undecided = Rank::Undecided.note_unless(self.unread > 0 && facts.replays.is_none());
         // Once the evidence has expired, the broker no longer follows the lag.
         let has_expired = self.evidence.last_activity.is_none() && facts.role != Role::Unknown;
-        let is_growing = has_expired || is_within(self.evidence.last_arrival, DEPLOYMENT, self.now);
+        let is_growing = has_expired || self.partitions().any(|it| it.is_written);
         let absence = self.absence();
         let is_gone = has_failed && absence > RECENT || is_growing && absence > DEPLOYMENT;
         let stopped = if is_gone { Rank::Problem } else { Rank::Notice };
@@ -164,13 +168,20 @@ impl<'a> Case<'a> {
             && self.partitions().any(has_run)
     }
 
-    /// For how long the broker has seen no consumer.
+    pub(super) fn is_dropped(&self) -> bool {
+        self.partitions().any(|it| !it.is_subscribed)
+    }
+
+    /// For how long the broker has seen no consumer. In a dropped topic, only its records tell.
     pub(super) fn absence(&self) -> Duration {
+        if self.is_dropped() {
+            return self.longest_stall();
+        }
         let last = self.evidence.last_active.max(self.facts.started);
         self.now.saturating_sub(last)
     }
 
-    fn describe_backlog(&self, diagnosis: &mut Diagnosis) {
+    pub(super) fn describe_backlog(&self, diagnosis: &mut Diagnosis) {
         let time = self.longest_stall().max(self.absence());
         let is_stopped = self.unread > 0 && diagnosis.rates.is_none() && time > SAMPLE_INTERVAL;
         let (records, time) = (counted(self.unread, "record"), span(time));
@@ -182,7 +193,9 @@ impl<'a> Case<'a> {
         let detail = match (diagnosis.cause, self.facts.role) {
             _ if self.facts.replays.is_some() => return,
             (_, Role::Replaced) => "a newer group of the same application has replaced it",
-            (Cause::NoMembers, Role::OneOff) => "it joined only once, briefly, and closed",
+            (Cause::NoMembers, Role::OneOff) => {
+                "it ran only briefly after it was created, and closed"
+            }
             (Cause::NoMembers, Role::Abandoned) => "it stopped long before the broker restarted",
             (Cause::NoMembers, Role::Missing) => {
                 "it used to commit steadily, but the broker has seen none since it started"
@@ -240,7 +253,8 @@ impl<'a> Case<'a> {
             let has_missed = |it: &Start| it.committed.is_some_and(|next| next + 1 < it.earliest);
             let (partition, start) = self.fresh_starts().find(|(_, it)| has_missed(it))?;
             let evidence = notes::jump(partition, self.now)?;
-            Some(problem(Cause::RecordsDeleted, evidence, KEEP_UP).at(partition, start.earliest))
+            let advice = loss_advice(Some(partition));
+            Some(problem(Cause::RecordsDeleted, evidence, advice).at(partition, start.earliest))
         })?;
         Some(loss.into_concern(Rank::Harm, self.facts.group))
     }
@@ -405,7 +419,7 @@ impl<'a> Case<'a> {
     fn mixed_subscriptions(&self) -> Option<Concern> {
         let evidence = notes::subscriptions(self.facts)?;
         Some(self.concern(
-            Rank::Pattern.note_unless(self.is_settled()),
+            Rank::Note,
             "shared_group_id",
             "may be shared by different applications, which then rebalance each other",
             &evidence,

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::{Cause, Diagnosis, Group, fetch};
 use crate::api::{ConnectionId, GroupKind};
 use crate::broker::diagnosis::answer::{Answer, Concern, Rank};
-use crate::broker::diagnosis::facts::{Member, Presence};
+use crate::broker::diagnosis::causes::rank;
+use crate::broker::diagnosis::facts::{Member, Presence, missed_offsets};
 use crate::broker::diagnosis::positions::Start;
 use crate::broker::groups::events::LeaveReason;
 use crate::broker::groups::view::MemberSession;
@@ -78,7 +79,7 @@ fn a_loss_includes_partitions_without_a_commit_also_after_a_restart() {
             partition.position.note_start(start, first_fetch);
             (partition.committed, partition.earliest, partition.next) = (None, 100, 100);
         }
-        assert_eq!(group.facts.deleted(), 0);
+        assert_eq!(missed_offsets(&group.facts.partitions), 0);
         group.first().committed = Some(75);
         let evidence = group.run(1, |_| {})[0].evidence.join(" ");
         assert!(evidence.contains("missed 205 offsets"), "{evidence}");
@@ -221,6 +222,17 @@ fn the_short_answer_gives_the_rates_in_one_sentence() {
     let evidence = short_form(found, Rank::Problem).evidence.unwrap();
     assert!(evidence.ends_with("are consumed."), "{evidence}");
     assert!(!evidence.contains(". "), "{evidence}");
+}
+
+#[test]
+fn different_subscriptions_in_a_group_are_only_a_note() {
+    let mut group = group_of(2, &[0, 1]);
+    group.facts.roster[0].session.topics = ["t"].into();
+    let mut found = group.stays_healthy(60, |_| {});
+    rank(&mut found, &group.facts, &group.evidence, true, group.now());
+    let concerns = found.into_concerns(b"g");
+    let ranks: Vec<_> = concerns.iter().map(|it| (it.cause, it.rank)).collect();
+    assert_eq!(ranks, [("shared_group_id", Rank::Note)]);
 }
 
 #[test]
