@@ -3,8 +3,8 @@
 
 import { getAnswer, poll } from './api.js';
 import { h, notice, put, renew } from './dom.js';
-import { message, recordLink, sentences, suggestedCommand } from './findings.js';
-import { causeLabel, named, toGroup, toTopic } from './format.js';
+import { message, recordLink, sentences, severityLabel, suggestedCommand } from './findings.js';
+import { causeLabel, many, named, toGroup, toTopic } from './format.js';
 
 /**
  * @typedef {{cause: string, severity: string, group: ?string, topic: ?string, partition: ?number, offset: ?number,
@@ -15,6 +15,9 @@ import { causeLabel, named, toGroup, toTopic } from './format.js';
 
 /** A topic or group shows this many findings in full. Each further one takes one line. */
 const UNFOLDED = 2;
+/** A phone folds all findings, and lists only this many at first, so that some data fits on its first screen. */
+const PHONE_FINDINGS = 2;
+const phone = matchMedia('(width <= 760px)');
 /** The broker reads a sample of records for each answer. */
 const REFRESH_MS = 15000;
 const REFRESH_MIN_MS = 2000;
@@ -29,14 +32,18 @@ function detailLink(/** @type {Finding} */ finding, /** @type {Subject} */ subje
   return null;
 }
 
+/** Whether all findings are folded, and the notes share one line. */
+const isBrief = (/** @type {Subject} */ { topic, group }) => phone.matches || (topic === undefined && group === undefined);
+
 const optionalMessage = (/** @type {?string} */ text) => (text ? message(text) : []);
 
 /** The element of a finding, with empty parts. A folded one takes one line, which wraps on a phone. */
 function emptyItem(/** @type {Finding} */ { cause }, /** @type {boolean} */ isFolded) {
   const body = [h('p.quiet'), h('div'), h('div'), h('div.detail-links')];
-  if (!isFolded) return h('li', {}, h('div.unfolded', {}, h('p.cause'), body));
+  const headline = [h('span.label'), h('span.cause')];
+  if (!isFolded) return h('li', {}, h('div.unfolded', {}, h('p.headline', {}, headline), body));
   // Long names can fill the line before the text says what happened.
-  const line = h('summary', {}, h('span.tag', {}, causeLabel(cause)), h('span.cause'));
+  const line = h('summary', {}, h('span.tag', {}, causeLabel(cause)), h('span.headline', {}, headline));
   return h('li', {}, h('details', {}, line, body));
 }
 
@@ -47,8 +54,9 @@ function fillItem(/** @type {HTMLElement} */ item, /** @type {Finding} */ findin
   // The text of a warning includes its advice.
   const [text, ...steps] = cause === 'broker_warning' ? sentences(finding.text) : [finding.text];
   const to = detailLink(finding, subject);
-  item.classList.toggle('problem', severity === 'problem');
-  renew(item.querySelector('.cause'), severity === 'note' ? `Note: ${text}` : text, message);
+  item.dataset.severity = severity;
+  renew(item.querySelector('.label'), severity, severityLabel);
+  renew(item.querySelector('.cause'), text, message);
   renew(evidence, finding.evidence, optionalMessage);
   renew(advice, steps.concat(finding.advice ?? []), (/** @type {string[]} */ lines) => lines.map((line) => h('p.fix', {}, message(line))));
   renew(command, finding.command, (/** @type {?string} */ line) => (line ? suggestedCommand(line) : []));
@@ -57,10 +65,9 @@ function fillItem(/** @type {HTMLElement} */ item, /** @type {Finding} */ findin
 
 /** A finding keeps its element, so that it stays open while others come and go. */
 function showFindings(/** @type {HTMLElement} */ list, /** @type {Finding[]} */ findings, /** @type {Subject} */ subject) {
-  const isFrontPage = subject.topic === undefined && subject.group === undefined;
   const unused = Map.groupBy(list.querySelectorAll('li'), (item) => item.dataset.key);
   const items = findings.map((finding, i) => {
-    const isFolded = isFrontPage || i >= UNFOLDED;
+    const isFolded = isBrief(subject) || i >= UNFOLDED;
     const key = JSON.stringify([finding.cause, finding.group, finding.topic, isFolded]);
     const item = unused.get(key)?.shift() ?? emptyItem(finding, isFolded);
     item.dataset.key = key;
@@ -78,17 +85,26 @@ function showFindings(/** @type {HTMLElement} */ list, /** @type {Finding[]} */ 
 
 /** `extra` elements stand between the summary and the findings. */
 export function answerSection(/** @type {Subject} */ subject, /** @type {HTMLElement[]} */ ...extra) {
-  const [summary, findings, notes, omitted] = [h('p.quiet'), h('ol'), h('ol.notes'), h('p.quiet')];
+  const [summary, findings, notes, omitted] = [h('p.quiet'), h('ol.first'), h('ol.notes'), h('p.quiet')];
+  const more = h('button.copy.all-findings', { type: 'button', hidden: true, onclick: () => findings.classList.remove('first') });
+  const noteCount = h('summary.quiet');
+  const noteFold = h('details.note-fold', { hidden: true }, noteCount, notes);
   function show(/** @type {Answer} */ answer) {
     renew(summary, answer.summary, message);
     // Only the words can give an all-clear: without findings, the broker may not know yet.
     summary.className = 'verdict';
     summary.classList.toggle('bad', answer.findings.some(({ severity }) => severity === 'problem'));
     showFindings(findings, answer.findings, subject);
+    more.hidden = answer.findings.length <= PHONE_FINDINGS;
+    put(more, `Show all ${many(answer.findings.length, 'finding')}`);
     showFindings(notes, answer.notes, subject);
+    put(noteCount, many(answer.notes.length, 'note'));
+    noteFold.hidden = !answer.notes.length;
+    noteCount.hidden = !isBrief(subject);
+    noteFold.open ||= noteCount.hidden;
     renew(omitted, answer.omitted, optionalMessage);
   }
-  return { element: h('section.short-answer', { 'aria-label': 'Findings' }, summary, extra, findings, notes, omitted), summary, show };
+  return { element: h('section.short-answer', { 'aria-label': 'Findings' }, summary, extra, findings, more, noteFold, omitted), summary, show };
 }
 
 /**

@@ -5,11 +5,11 @@ import { answerSection } from './answer.js';
 import { Refusal, insist } from './api.js';
 import { h, heading, notice, put, wrapped } from './dom.js';
 import { factTable, finding, foldedSection, message, recordLink, suggestedCommand } from './findings.js';
-import { ago, causeLabel, count, groupLabel, many, time, toGroup, unescaped } from './format.js';
+import { SEVERITIES, ago, causeLabel, count, groupLabel, many, time, toGroup, unescaped } from './format.js';
 import { topology } from './topology.js';
 
 /**
- * @typedef {{section: string, warning: boolean, text: string, advice: ?string, command: ?string, partition: ?number, offset: ?number}} Finding
+ * @typedef {{section: string, warning: boolean, severity: ?string, text: string, advice: ?string, command: ?string, partition: ?number, offset: ?number}} Finding
  * @typedef {{client: ?string, user: ?string, host: ?string, protocol: string, partitions: ?string, connections: number, connected: boolean,
  *   last_ago_ms?: number, began_ago_ms?: number, acks?: ?string, idempotent?: ?boolean, group?: ?string, isolation?: string}} Client
  * @typedef {{group: string, members: number, lag: number, cause: string}} Group
@@ -43,8 +43,9 @@ const groupTable = (/** @type {Group[]} */ groups) => factTable(groups, {
   Diagnosis: (it) => causeLabel(it.cause),
 });
 
-const findingRow = (/** @type {string} */ topic, /** @type {Finding} */ { warning, text, advice, command, partition, offset }) => finding(warning ? 'Warning' : 'Fact',
-  [message(text), ' ', ...recordLink({ topic, partition, offset }), advice && h('p.quiet', {}, message(advice)), command && suggestedCommand(command)], warning);
+const findingRow = (/** @type {string} */ topic, /** @type {Finding} */ { warning, severity, text, advice, command, partition, offset }) => finding(
+  SEVERITIES[severity] ?? (warning ? 'Warning' : 'Fact'),
+  [message(text), ' ', ...recordLink({ topic, partition, offset }), advice && h('p.quiet', {}, message(advice)), command && suggestedCommand(command)], severity);
 
 /** A folded section whose hint counts the items of each kind. Nothing without items. */
 function countedSection(/** @type {string} */ title, /** @type {Record<string, unknown[]>} */ kinds, /** @type {unknown[]} */ ...content) {

@@ -1,7 +1,7 @@
 // What the broker says about a group or a topic, as tables.
 
 import { commandLine, h, miniBroker, wrapped } from './dom.js';
-import { toRecord } from './format.js';
+import { SEVERITIES, toRecord } from './format.js';
 import { grid } from './forms.js';
 
 /** The broker has quoted the command, but does not know the address at which the page reaches it. */
@@ -15,10 +15,13 @@ export const message = (/** @type {string} */ text) => h('span', {}, text.split(
 /** Splits a message into sentences. Commands stay whole. */
 export const sentences = (/** @type {string} */ text) => text.split(/(?<=\.) (?=[A-Z][^`]*(?:`[^`]*`[^`]*)*$)/);
 
+export const severityLabel = (/** @type {string} */ severity) => h('b.severity', { 'data-severity': severity }, `${SEVERITIES[severity]}: `);
+
 /** A warning of the broker: its first sentence, which unfolds to a line for each further one. */
-export function warningBanner(/** @type {string} */ text, /** @type {boolean} */ open) {
-  const [first, ...rest] = sentences(text).map(message);
-  return rest.length ? h('details', { open }, h('summary.cause', {}, first), rest.map((line) => h('p.fix', {}, line))) : h('div.cause', {}, first);
+export function warningBanner(/** @type {{severity: string, message: string}} */ { severity, message: text }, /** @type {boolean} */ open) {
+  const [first, ...rest] = sentences(`${text}.`).map(message);
+  const [props, line] = [{ 'data-severity': severity }, [severityLabel(severity), first]];
+  return rest.length ? h('details', { ...props, open }, h('summary.cause', {}, line), rest.map((step) => h('p.fix', {}, step))) : h('div.cause', props, line);
 }
 
 /** The link to the record that a finding is about. Nothing unless it is about a single one. */
@@ -26,7 +29,8 @@ export const recordLink = (/** @type {{topic: ?string, partition: ?number, offse
   topic == null || partition == null || offset == null ? [] : [h('a.quiet', { href: toRecord(topic, partition, offset) }, 'Open the record')]);
 
 /** One row of a `dl.findings`. */
-export const finding = (/** @type {string} */ label, /** @type {unknown[]} */ content, isBad = false) => h('div', {}, h(isBad ? 'dt.bad' : 'dt', {}, label), h('dd', {}, content));
+export const finding = (/** @type {string} */ label, /** @type {unknown[]} */ content, /** @type {?string=} */ severity) => h('div', {},
+  h(severity ? 'dt.severity' : 'dt', { 'data-severity': severity }, label), h('dd', {}, content));
 
 export const section = (/** @type {string} */ title, /** @type {unknown[]} */ ...content) => h('section.titled', { 'aria-label': title }, h('h2', {}, title), ...content);
 

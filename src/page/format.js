@@ -147,6 +147,9 @@ export const isInternal = (/** @type {string} */ name) => ['__consumer_offsets',
 /** A group also has the cause `catching_up` while more arrives than it consumes. */
 export const causeLabel = (/** @type {string} */ cause) => (cause === 'catching_up' ? 'behind' : cause.replaceAll('_', ' '));
 
+/** The words of `mini-broker explain`. An element with `data-severity` has the matching colour. */
+export const SEVERITIES = { problem: 'Problem', notice: 'Unusual', note: 'Note' };
+
 export const toTopic = (name) => `#/topic/${encode(name)}`;
 export const toSubject = (/** @type {string} */ name, version = 0) => `#/schemas/${encode(name)}${version ? `?version=${version}` : ''}`;
 /** Opens a record, beside the list of those that follow it. */

@@ -137,19 +137,35 @@ function withProposal(/** @type {ReturnType<typeof change>} */ form) {
   return Object.assign(form, { propose });
 }
 
-export const maxWaitForm = (/** @type {string} */ group) => change('Change how long records may wait', [{
-  label: 'New value',
-  value: 'default',
-  parse: (typed) => settingValue(MAX_WAIT, typed),
-  hint: 'A longer wait is a problem, and a shorter one is not. Give a time such as 90 min or 26 h, or -1 for any time. With "default", the broker guesses.',
-}], (value) => miniBroker(['groups', 'alter', '--config', `${MAX_WAIT}=${value}`], [group]), {
-  verb: 'Change',
-  plan: (value) => ({
-    question: `Change ${MAX_WAIT} of ${group} to ${value}?`,
-    effects: [value === '-1' && 'Waiting records will never be a problem, even if all consumers have failed.'],
-    run: () => send('POST', ['groups', group, 'configs'], { configs: { [MAX_WAIT]: value } }).then(() => `Changed ${MAX_WAIT}.`),
-  }),
-});
+/** A limit in the largest unit that keeps it exact. */
+function exactLimit(/** @type {string} */ ms) {
+  const unit = Object.entries({ h: 3600e3, min: 60e3, s: 1e3 }).find(([, size]) => ms > 0 && ms % size === 0);
+  return unit ? `${ms / unit[1]} ${unit[0]}` : ms;
+}
+
+/** `showValue` fills in the present limit, unless the user has typed another. */
+export function maxWaitForm(/** @type {string} */ group) {
+  const form = change('Change how long records may wait', [{
+    label: 'Limit',
+    value: 'default',
+    parse: (typed) => settingValue(MAX_WAIT, typed),
+    hint: 'A longer wait is a problem, and a shorter one is not. Give a time such as 90 min or 26 h, or -1 for any time. With "default", the broker guesses.',
+  }], (value) => miniBroker(['groups', 'alter', '--config', `${MAX_WAIT}=${value}`], [group]), {
+    verb: 'Change',
+    plan: (value) => ({
+      question: `Change ${MAX_WAIT} of ${group} to ${value}?`,
+      effects: [value === '-1' && 'Waiting records will never be a problem, even if all consumers have failed.'],
+      run: () => send('POST', ['groups', group, 'configs'], { configs: { [MAX_WAIT]: value } }).then(() => `Changed ${MAX_WAIT}.`),
+    }),
+  });
+  function showValue(/** @type {string=} */ ms) {
+    const [input, value] = [form.inputs[0], ms ? exactLimit(ms) : 'default'];
+    if (input.defaultValue === value) return;
+    input.defaultValue = value;
+    form.showCommand();
+  }
+  return Object.assign(form, { showValue });
+}
 
 export function groupForms(/** @type {string} */ group, /** @type {string[]} */ topics, /** @type {boolean} */ isQueue, /** @type {AbortSignal} */ signal) {
   const isText = isUtf8(group);

@@ -5,7 +5,7 @@ import { get, getGroup, poll } from './api.js';
 import { DETAIL, lagChart } from './chart.js';
 import { commandLine, facts, h, miniBroker, notice, put, renew, search, wrapped } from './dom.js';
 import { factTable, finding, foldedSection, message, section, suggestedCommand } from './findings.js';
-import { ago, causeLabel, count, groupLabel, many, named, ranges, span, toGroup, toRecord, toTopic } from './format.js';
+import { SEVERITIES, ago, causeLabel, count, groupLabel, many, named, ranges, span, toGroup, toRecord, toTopic } from './format.js';
 import { exclusive } from './forms.js';
 import { groupForms, hasPath, isUtf8, maxWaitForm } from './group_forms.js';
 import { barred, charted, flagged, keyed, ranking, shortened, table } from './list.js';
@@ -31,7 +31,7 @@ export function groups({ main, signal }) {
   const all = table(signal, 'Groups', 'group.typed', {
     Group: ({ group }) => groupLabel(group),
     Lag: ranking(keyed(({ lag }) => lag, (lag, { held }) => withHeld(behind(lag), held))),
-    Diagnosis: flagged(({ problem }) => problem, ({ cause = '', problem }) => `${problem ? '! ' : ''}${causeLabel(cause)}`),
+    Diagnosis: flagged(({ severity }) => severity, ({ cause = '', severity }) => `${severity ? `${SEVERITIES[severity]}: ` : ''}${causeLabel(cause)}`),
     'Last hour': charted(({ history }) => [history?.lag ?? []]),
     Members: keyed(({ members }) => members, count),
     Type: ({ type }) => type,
@@ -82,12 +82,12 @@ function nextStep({ advice, command, topic, partition, offset, transaction }) {
 function diagnosisSection() {
   const conclusion = h('span.quiet');
   const parts = [h('dl.findings'), h('dl.findings'), h('dl.findings')];
-  const rows = (label, lines, isBad) => (lines.length ? [finding(label, lines.map((line) => h('div', {}, message(line))), isBad)] : []);
+  const rows = (label, lines) => (lines.length ? [finding(label, lines.map((line) => h('div', {}, message(line))))] : []);
   function show({ summary, evidence, advice, command, topic, partition, offset, transaction, facts: { refusals, notes } }) {
     put(conclusion, summary);
     renew(parts[0], evidence, () => rows('Evidence', evidence));
     renew(parts[1], { advice, command, topic, partition, offset, transaction }, nextStep);
-    renew(parts[2], [refusals, notes], () => [...rows('Refused', refusals, true), ...rows('Notes', notes)]);
+    renew(parts[2], [refusals, notes], () => [...rows('Refused', refusals), ...rows('Notes', notes)]);
   }
   return { element: foldedSection('Diagnosis', conclusion, parts), show };
 }
@@ -151,28 +151,29 @@ function withFacts(/** @type {object[]} */ rows, /** @type {object[]} */ known, 
 
 /** The settings, which a group can have before it exists. A consumer group lists only its wait limit and those that are set. */
 function settingsSection(/** @type {string} */ name, /** @type {() => boolean} */ isQueue, /** @type {AbortSignal} */ signal) {
-  if (!name || !hasPath(name) || !isUtf8(name)) return [];
-  const rows = h('div.scroll.group-settings');
-  const element = section('Settings', rows, maxWaitForm(name));
+  if (!name || !hasPath(name) || !isUtf8(name)) return {};
+  const [rows, limitForm] = [h('div.scroll.group-settings'), maxWaitForm(name)];
+  const element = section('Settings', rows, limitForm);
   element.hidden = true;
   poll(signal, 2000, null, async () => {
     const { configs } = await get(['groups', name, 'configs'], {}, signal);
     // The broker describes an unused name as a queue.
     const ofGroup = (each) => (each.source !== 'default' ? { ...each, source: 'group' } : each.name === MAX_WAIT ? each : []);
     renew(rows, isQueue() ? configs : configs.flatMap(ofGroup), settings);
+    limitForm.showValue(configs.find((each) => each.name === MAX_WAIT)?.value);
     element.hidden = false;
   });
-  return [element];
+  return { element, limitForm };
 }
 
-const waitLimit = (/** @type {?number} */ ms) => (ms == null ? null : ms < 0 ? 'any time' : span(ms));
+const waitLimit = (/** @type {?number} */ ms) => (ms == null ? 'not set' : ms < 0 ? 'any time' : span(ms));
 
 export function group({ main, parts: [, name = ''], signal }) {
   const says = notice();
   const [answer, chart, figures, diagnosis] = [liveAnswer({ group: name }, signal), lagChart(), facts(), diagnosisSection()];
   const members = table(signal, 'Members', 'member', {
     Member: ({ member }) => member,
-    State: flagged(({ removed_in_ms: ms }) => ms != null, ({ state = '', removed_in_ms: ms }) => (ms == null ? state : `${state}, removed in ${span(ms)}`)),
+    State: flagged(({ removed_in_ms: ms }) => ms != null && 'problem', ({ state = '', removed_in_ms: ms }) => (ms == null ? state : `${state}, removed in ${span(ms)}`)),
     'Assigned partitions': keyed(({ partitions }) => partitions.length, (_, member) => assignment(member)),
     Client: ({ client }) => client ?? '',
     Host: ({ host }) => host,
@@ -202,7 +203,8 @@ export function group({ main, parts: [, name = ''], signal }) {
   const [memberSection, partitionSection] = [section('Members', members.element), section('Partitions', places.element, jobs.element)];
   const content = h('div', { hidden: true }, answer.element, figures, changes, chart.element, topicLags.element, partitionSection,
     memberSection, subscribed, h('div.folds', {}, diagnosis.element, departures.element), queue);
-  main.append(h('div.title', {}, h('h1', {}, wrapped(groupLabel(name)))), says, content, ...settingsSection(name, () => isQueue, signal));
+  const configs = settingsSection(name, () => isQueue, signal);
+  main.append(h('div.title', {}, h('h1', {}, wrapped(groupLabel(name)))), says, content, configs.element ?? '');
 
   function proposeSkip() {
     for (const form of changes.children) form.propose?.(answer.findings().filter((it) => it.group === name));
@@ -216,12 +218,14 @@ export function group({ main, parts: [, name = ''], signal }) {
     isQueue = now.type === 'share';
     const { facts: seen, cause, problem, held, time_to_go_ms: timeLeft } = now.diagnosis;
     topics = [...new Set(now.partitions.map((each) => each.topic))];
+    // Until the group exists, the form stays with the settings.
+    if (content.hidden && configs.limitForm) figures.after(configs.limitForm);
     content.hidden = false;
     answer.track([problem && cause, now.members.length, !now.members.length && cause, seen.max_record_wait_ms]);
     // The lag of hidden topics cannot be taken out of the history.
     chart.element.hidden = !now.history && Boolean(now.filtered);
     chart.draw(now.history, lag);
-    figures.show([['Lag', chart.element.hidden ? many(lag, 'record') : null], [isQueue ? 'Oldest unfinished' : 'Oldest unread', lag ? span(late) : 'none'],
+    figures.show([['Lag', many(lag, 'record')], [isQueue ? 'Oldest unfinished' : 'Oldest unread', lag ? span(late) : 'none'],
       ['Records may wait', waitLimit(seen.max_record_wait_ms)],
       ['Caught up in', timeLeft ? `about ${span(timeLeft)}` : null], ['Held by transactions', held ? many(held, 'record') : null],
       ['State', now.state], ['Type', now.type], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol], ['Assignor', now.assignor]]);

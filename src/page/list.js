@@ -11,8 +11,8 @@ const compare = (a, b) => (typeof a === 'string' ? Number(a) - Number(b) || coll
 /** A column of `table` that sorts by `key(item)` and shows `format(key(item), item)`. */
 export const keyed = (key, format) => Object.assign((item) => format(key(item), item), { key });
 
-/** A column of `table` whose cell has the colour of an alarm if `isBad(item)`. */
-export const flagged = (/** @type {(item: object) => boolean} */ isBad, /** @type {(item: object) => string} */ format) => Object.assign(format, { isBad });
+/** A column of `table` whose cell has the colour of `severity(item)`, if that is one. */
+export const flagged = (/** @type {(item: object) => ?string | false} */ severity, /** @type {(item: object) => string} */ format) => Object.assign(format, { severity });
 
 /** A column of `table` with a bar below each number, relative to the largest in the column. */
 export const barred = (key, format) => Object.assign(keyed(key, format), { hasBar: true });
@@ -199,7 +199,7 @@ export function table(signal, label, kind, columns, href, tag = () => ['']) {
         if (column.lines) charts[i].draw(column.lines(item));
         else putLines(i ? cells[i] : link, column(item));
         if (column.hasBar) cells[i].style.setProperty('--share', column.key(item) / largest[i]);
-        cells[i].classList.toggle('bad', Boolean(column.isBad?.(item)));
+        if (column.severity) cells[i].dataset.severity = column.severity(item) || '';
       });
     }
     return { element: h(`div.row.${kind}`, {}, ...cells), fill };

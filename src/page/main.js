@@ -128,10 +128,9 @@ poll(new AbortController().signal, 2000, null, async () => {
   broker.info = await get(['broker'], { history: DETAIL.band, groups: 'estimate' });
   checkProxy(broker.info);
   filtered.hidden = !broker.info.filtered;
-  const messages = (broker.info.warnings ?? []).map((warning) => `Warning: ${warning.message}.`);
-  if (broker.info.problem) messages.unshift(`Writes are refused: ${broker.info.problem}.`);
+  const refusal = broker.info.problem ? [{ severity: 'problem', message: `writes are refused: ${broker.info.problem}` }] : [];
   const isOpen = Boolean(warnings.querySelector('[open]'));
-  renew(warnings, messages, (all) => all.map((text) => warningBanner(text, isOpen)));
+  renew(warnings, refusal.concat(broker.info.warnings ?? []), (all) => all.map((warning) => warningBanner(warning, isOpen)));
   document.documentElement.classList.toggle('can-write', broker.info.writes);
   document.documentElement.classList.toggle('can-write-schemas', broker.info.writes || broker.info.schema_writes);
   broker.dispatchEvent(new Event('news'));

@@ -37,7 +37,7 @@ export function topic({ main, broker, parts: [, name], signal }) {
     Size: keyed(({ bytes }) => bytes, size),
     Segments: keyed(({ segments }) => segments, count),
     'In/s': keyed(({ perSecond }) => perSecond, rate),
-    Health: flagged(({ health }) => health !== 'ok', ({ health }) => health.replace('_', '-')),
+    Health: flagged(({ health }) => health !== 'ok' && 'problem', ({ health }) => health.replace('_', '-')),
   }, ({ partition }) => `${here}/${partition}`);
   const groups = shortened(table(signal, 'Consumer groups', 'group', {
     Group: ({ group }) => groupLabel(group),

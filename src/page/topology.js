@@ -1,12 +1,13 @@
 // Who writes a topic and who reads it, in one picture.
 
 import { h, s, wrapped } from './dom.js';
+import { severityLabel } from './findings.js';
 import { ago, causeLabel, count, groupLabel, many, named, toGroup, unescaped } from './format.js';
 
 /**
  * @typedef {import('./explain.js').Client} Client
  * @typedef {{name: string, partitions: {records: number}[], groups: object[], filtered?: boolean}} Overview
- * @typedef {{name: string, detail: string, href?: string, lag?: number, isIdle?: boolean, isProblem?: boolean}} Box
+ * @typedef {{name: string, detail: string, href?: string, lag?: number, isIdle?: boolean, severity?: string}} Box
  */
 
 /** Boxes on each side. The last one sums up those that do not fit. */
@@ -38,11 +39,13 @@ function groupBoxes(overview, diagnosed, findings) {
     detail: [members ? many(members, 'member') : 'no members', cause !== 'no_members' && causeLabel(cause)].filter(Boolean).join(' · '),
     lag,
     isIdle: members === 0,
-    isProblem: findings.some((it) => it.group === group && it.severity === 'problem'),
+    severity: findings.find((it) => it.group === group)?.severity,
   }));
 }
 
-const byUrgency = (/** @type {Box} */ a, /** @type {Box} */ b) => Number(b.isProblem ?? false) - Number(a.isProblem ?? false)
+const urgency = (/** @type {Box} */ { severity }) => ['notice', 'problem'].indexOf(severity);
+
+const byUrgency = (/** @type {Box} */ a, /** @type {Box} */ b) => urgency(b) - urgency(a)
   || Number(a.isIdle) - Number(b.isIdle) || (b.lag ?? 0) - (a.lag ?? 0);
 
 /** @returns {Box[]} */
@@ -54,17 +57,17 @@ function shortened(/** @type {Box[]} */ boxes, /** @type {string} */ noun) {
     name: many(rest.length, `more ${noun}`),
     detail: lag ? `lag up to ${count(lag)}` : '',
     isIdle: rest.every((it) => it.isIdle),
-    isProblem: rest.some((it) => it.isProblem),
+    severity: rest[0].severity,
   }];
 }
 
-const classes = (/** @type {Box} */ { isIdle, isProblem }) => `${isIdle ? '.idle' : ''}${isProblem ? '.problem' : ''}`;
+const classes = (/** @type {Box} */ { isIdle }) => (isIdle ? '.idle' : '');
 
 function column(/** @type {string} */ label, /** @type {Box[]} */ boxes) {
   const largest = Math.max(1, ...boxes.map((it) => it.lag ?? 0));
   const items = boxes.map((box) => {
-    const item = h(`li.box${classes(box)}`, {}, h(box.href ? 'a' : 'b', { href: box.href }, wrapped(box.name)),
-      box.lag != null && h('span', {}, box.lag ? `lag ${count(box.lag)}` : 'no lag'), h('small', {}, wrapped(box.detail)));
+    const item = h(`li.box${classes(box)}`, { 'data-severity': box.severity }, h(box.href ? 'a' : 'b', { href: box.href }, wrapped(box.name)),
+      box.lag != null && h('span', {}, box.lag ? `lag ${count(box.lag)}` : 'no lag'), h('small', {}, box.severity && severityLabel(box.severity), wrapped(box.detail)));
     item.style.setProperty('--share', String((box.lag ?? 0) / largest));
     return item;
   });
@@ -75,7 +78,7 @@ function column(/** @type {string} */ label, /** @type {Box[]} */ boxes) {
 const wires = (/** @type {string} */ side, /** @type {Box[]} */ boxes) => h(`div.wires.${side}`, {}, boxes.length > 0
   && s('svg', { viewBox: '0 0 100 100', preserveAspectRatio: 'none', 'aria-hidden': 'true' }, boxes.map((box, i) => {
     const y = (i + 0.5) / boxes.length * 100;
-    return s(`path${classes(box)}`, { d: `M0,50H8C55,50 45,${y} 92,${y}H100` });
+    return s(`path${classes(box)}`, { 'data-severity': box.severity, d: `M0,50H8C55,50 45,${y} 92,${y}H100` });
   })));
 
 /**

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 
-import { EVIL, broker, findingsLoaded, follow, open, page } from './harness.mjs';
+import { EVIL, broker, click, findingsLoaded, follow, numbered, open, page, unfold } from './harness.mjs';
 
 const loss = (group) => ({ cause: 'records_deleted', severity: 'problem', group, text: `Group ${group} missed records.`, advice: `Check ${group}.` });
 
@@ -33,6 +33,42 @@ test('the front page gives every finding one line, in the order of the broker', 
   }
   await page.setViewportSize({ width: 360, height: 800 });
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), 'a finding is wider than a phone');
+});
+
+test('a finding has its severity in words, and the same colour on every view', async () => {
+  await broker.say(...numbered('orders', 0, 3), 'COMMIT billing orders 0', 'TRIM orders 2');
+  const colours = new Set();
+  const addColour = async (where) => colours.add(await where.getByText(/^Problem/).first().evaluate((it) => getComputedStyle(it).color));
+  for (const hash of ['#/', '#/groups', '#/group/billing', '#/topic/orders', '#/topic/orders/explain']) {
+    await open(hash);
+    await addColour(page);
+  }
+  await addColour(page.getByRole('list', { name: 'Readers' }));
+  await addColour(await unfold('Readers'));
+  assert.equal(colours.size, 1);
+});
+
+test('a warning that is only unusual is not shown as a problem on other views', async () => {
+  await broker.kill();
+  await broker.run('127.0.0.1:0', ['--allow-faults']);
+  broker.bash(`mini-broker faults add refuse --api Heartbeat --error REBALANCE_IN_PROGRESS -b 127.0.0.1:${broker.port}`);
+  const borders = [];
+  for (const [hash, selector] of [['#/', '.short-answer li'], ['#/clients', '#warnings > *']]) {
+    await open(hash);
+    borders.push(await page.locator(selector, { hasText: 'Unusual: ' }).evaluate((it) => getComputedStyle(it).borderLeftColor));
+  }
+  assert.equal(borders[0], borders[1]);
+});
+
+test('the notes of the front page share one line until it is opened', async () => {
+  const answer = await answerWith([]);
+  answer.notes = ['a', 'b', 'c'].map((group) => ({ ...loss(group), severity: 'note' }));
+  await open();
+  await findingsLoaded();
+  const items = page.locator('.short-answer li:visible');
+  assert.equal(await items.count(), 0);
+  await click(page.getByText('3 notes'));
+  assert.equal(await items.count(), 3);
 });
 
 test('an open finding stays open when a worse one arrives', async () => {

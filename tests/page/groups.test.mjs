@@ -146,7 +146,7 @@ const MAX_WAIT_FORM = 'Change how long records may wait';
 const maxWaitIs = (cells) => page.getByRole('row', { name: `max.record.wait.ms ${cells}` }).waitFor();
 
 async function changeMaxWait(typed) {
-  await submit(MAX_WAIT_FORM, { 'New value': typed });
+  await submit(MAX_WAIT_FORM, { Limit: typed });
   await decide('Change');
 }
 
@@ -167,7 +167,26 @@ test('the wait limit of a group is shown, changed and removed', async () => {
   await page.locator('.change .notice').getByText('soon').waitFor();
   await changeMaxWait('default');
   await maxWaitIs('not set default');
-  await page.getByText('Records may wait', { exact: true }).waitFor({ state: 'hidden' });
+  await page.locator('.facts > div', { hasText: 'Records may waitnot set' }).waitFor();
+});
+
+test('the form of the wait limit follows the lag, and has the present value', async () => {
+  await broker.say('PUT orders x', 'COMMIT billing orders 0', 'CONFIGURE billing max.record.wait.ms=100m');
+  await open('#/group/billing');
+  await page.locator('.facts:has-text("Lag1 record") + .change', { hasText: MAX_WAIT_FORM }).waitFor();
+  const form = await fill(MAX_WAIT_FORM);
+  await eventually(async () => assert.equal(await form.getByLabel('Limit').inputValue(), '100 min'));
+  broker.bash(await form.locator('.command code').textContent());
+  assert.match(await broker.say('CONFIGURE billing'), /max.record.wait.ms\t6000000/);
+});
+
+test('the topics of a group include one that no member subscribes to', async () => {
+  await broker.say('PUT audit x', 'CREATE orders', 'COMMIT billing audit 0');
+  const consumer = connect(broker.port, '127.0.0.1').resume();
+  consumer.write('CONSUME billing orders\n');
+  await open('#/group/billing');
+  await page.getByRole('region', { name: 'Topics' }).getByRole('row', { name: /^audit .*no member subscribes to it/ }).waitFor();
+  consumer.destroy();
 });
 
 test('a group gets its wait limit before it exists, by the button or the command', async () => {
@@ -179,6 +198,6 @@ test('a group gets its wait limit before it exists, by the button or the command
   await follow(page.getByRole('link', { name: `Settings for a future group ${name}` }));
   await changeMaxWait('2 h');
   await maxWaitIs('7200000 2 h group');
-  broker.bash(await (await fill(MAX_WAIT_FORM, { 'New value': '3 days' })).locator('.command code').textContent());
+  broker.bash(await (await fill(MAX_WAIT_FORM, { Limit: '3 days' })).locator('.command code').textContent());
   await maxWaitIs('259200000 3 days group');
 });

@@ -626,12 +626,12 @@ test('every view shows that the disk is full, with the largest topics', async ()
   await broker.kill();
   await broker.run('127.0.0.1:0', ['--min-free-bytes', '1048576GiB']);
   await open();
-  await page.locator('.problem', { hasText: /unhealthy: .*--min-free-bytes/ }).waitFor();
-  await page.locator('.problem', { hasText: /The disk is full.*the largest: orders/ }).waitFor();
+  await page.locator('li[data-severity=problem]', { hasText: /unhealthy: .*--min-free-bytes/ }).waitFor();
+  await page.locator('li[data-severity=problem]', { hasText: /The disk is full.*the largest: orders/ }).waitFor();
   assert.ok(await page.locator('#warnings').isHidden(), 'the front page repeats its findings');
   await open('#/groups');
-  await page.getByText(/^Writes are refused: .*--min-free-bytes/).waitFor();
-  await page.getByText(/^Warning: the disk is full.*the largest: orders/).waitFor();
+  await page.locator('#warnings > *', { hasText: /^Problem: writes are refused: .*--min-free-bytes/ }).waitFor();
+  await page.locator('#warnings > *', { hasText: /^Problem: the disk is full.*the largest: orders/ }).waitFor();
 });
 
 test('the broker view lists the settings', async () => {

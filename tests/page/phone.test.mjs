@@ -57,3 +57,18 @@ test('on a phone, a folded finding still names its topic', async () => {
   const text = page.locator('li summary .cause', { hasText: topic });
   assert.ok(await text.evaluate((it) => it.scrollWidth <= it.clientWidth && it.scrollHeight <= it.clientHeight), `${await text.textContent()} is cut off`);
 });
+
+test('on a phone, the first screen has the verdict and some data, however many findings there are', async () => {
+  await broker.say(...numbered('orders', 0, 3), ...Array.from({ length: 8 }, (_, i) => `COMMIT billing-${i} orders 0`), 'TRIM orders 2');
+  await page.setViewportSize({ width: 375, height: 640 });
+  for (const [hash, data] of [['#/group/billing-0', '.facts dd'], ['#/topic/orders', '.facts dd'], ['#/', '.rows > .row']]) {
+    await open(hash);
+    await page.locator('.verdict').waitFor();
+    for (const selector of ['.verdict', data]) {
+      const { y, height } = await page.locator(selector).first().boundingBox();
+      assert.ok(y + height <= 640, `${selector} of ${hash} ends at ${y + height}`);
+    }
+  }
+  await page.getByRole('button', { name: 'Show all 8 findings' }).click();
+  assert.equal(await page.locator('.short-answer li:visible').count(), 8);
+});

@@ -61,7 +61,7 @@ test('screenshots', async () => {
 
   await open();
   await page.getByRole('link', { name: 'payments' }).waitFor();
-  await page.locator('.problem').first().waitFor();
+  await page.locator('li[data-severity=problem]').first().waitFor();
   await save('topics', 680);
   isTrading = false;
   await traffic;

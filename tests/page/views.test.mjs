@@ -115,7 +115,7 @@ test('the front page, a topic and its group show the first finding of explain', 
   page.on('request', (request) => urls.push(request.url()));
   for (const hash of ['#/', '#/topic/orders', '#/topic/orders/explain', '#/group/billing']) {
     await open(hash);
-    assert.equal(await page.locator('.problem .cause').first().textContent(), findings[0].text);
+    assert.equal(await page.locator('li[data-severity=problem] .cause').first().textContent(), findings[0].text);
   }
   assert.deepEqual(urls.filter((url) => /api\/(groups|topics|broker)\?(?!.*groups=estimate)/.test(url)), [], 'these visit every group');
 });
@@ -196,6 +196,7 @@ test('on the front page, an unusual finding and a note show only their text unti
   assert.ok(await page.getByText('Start billing.').isHidden());
   await page.locator('li summary').first().click();
   await page.getByText('Start billing.').waitFor();
+  await page.setViewportSize({ width: 1200, height: 640 });
   await open('#/topic/orders');
   await page.getByText('Start mail.').waitFor();
 });

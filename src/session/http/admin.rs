@@ -4,7 +4,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use crate::api::{Asked, Histogram, Request, ResourceType, Response, Times};
 use crate::auth::{Acl, Named, Operation, Resource};
-use crate::broker::Caller;
+use crate::broker::{Caller, Concern};
 use crate::fs::Fs;
 use crate::json::Object;
 use crate::protocol::http::{Query, Status};
@@ -87,7 +87,12 @@ pub(super) fn broker<F: Fs>(
         };
         let warnings = caller.active_warnings().unwrap_or_default();
         broker.objects("warnings", &warnings, |(kind, message), row| {
-            row.text("kind", kind).text("message", message);
+            row.text("kind", kind)
+                .text(
+                    "severity",
+                    Concern::of_warning(kind, message).rank.severity(),
+                )
+                .text("message", message);
         });
         broker.object("stats", |all| {
             for (name, value) in stats {

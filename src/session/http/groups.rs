@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::api::share::ShareProgress;
 use crate::api::{GroupKind, GroupMember, GroupState, ResourceType};
-use crate::broker::{Caller, TopicLags};
+use crate::broker::{Caller, Rank, TopicLags};
 use crate::fs::Fs;
 use crate::json::{self, Object};
 use crate::session::{config_rows, diagnosis, target};
@@ -56,6 +56,7 @@ fn write_group<F: Fs>(
         row.number("held", diagnosis.held)
             .text("cause", diagnosis.words().0)
             .flag("problem", diagnosis.is_problem)
+            .some_text("severity", diagnosis.rank.map(Rank::severity))
             .text("description", diagnosis.words().1);
     }
 }

@@ -9,6 +9,7 @@ use super::report::Section::Readers;
 use super::sample::{READ_RECORDS, Sample};
 use crate::api::{Now, as_word, counted, escaped};
 use crate::broker::diagnosis::Viewer;
+use crate::broker::diagnosis::answer::Rank;
 use crate::broker::diagnosis::causes::{Cause, Diagnosis};
 use crate::broker::diagnosis::report::Report;
 use crate::broker::{Broker, TopicLags};
@@ -45,6 +46,7 @@ impl<F: Fs> Broker<F> {
             let text = format!("Group {summary} {}", diagnosis.evidence.join(" "));
             let mut finding = Readers.fact("group", text);
             finding.warning = diagnosis.is_problem;
+            finding.severity = diagnosis.rank.map(Rank::severity);
             // This advice may be to add consumers, which the findings about keys would contradict.
             finding.advice = diagnosis
                 .advice

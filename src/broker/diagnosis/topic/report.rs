@@ -79,6 +79,8 @@ pub(super) struct Finding {
     cause: &'static str,
     /// Whether it is unlikely to be intended.
     pub(super) warning: bool,
+    /// That of the short answer, if it belongs there.
+    pub(super) severity: Option<&'static str>,
     text: String,
     pub(super) advice: Option<String>,
     pub(super) command: Option<String>,
@@ -135,7 +137,9 @@ impl Finding {
     /// Puts it into the short answer, if it has a rank. `words` state the cause, in a sentence that
     /// begins with the topic. The first sentence of its text is the evidence.
     pub(super) fn brief(mut self, rank: impl Into<Option<Rank>>, words: &str) -> Self {
-        self.brief = rank.into().map(|rank| (rank, words.to_owned()));
+        let rank = rank.into();
+        self.severity = rank.map(Rank::severity);
+        self.brief = rank.map(|rank| (rank, words.to_owned()));
         self
     }
 
