@@ -219,7 +219,7 @@ impl<F: Fs> Broker<F> {
             jobs: self.groups.shares.job_counts(group),
             ..Facts::default()
         };
-        for (topic, is_in_lag) in self.observed_topics(&facts, subscribed.as_ref(), evidence) {
+        for (topic, in_lag) in self.observed_topics(&facts, subscribed.as_ref(), evidence) {
             let is_subscribed = subscribed
                 .as_ref()
                 .is_none_or(|topics| topics.contains(topic));
@@ -244,14 +244,8 @@ impl<F: Fs> Broker<F> {
             let is_written = self.is_written(topic);
             for partition in numbers {
                 let place = Place { partition, ..first };
-                let found = self.partition(
-                    place,
-                    &facts,
-                    is_subscribed,
-                    is_in_lag,
-                    is_written,
-                    evidence,
-                );
+                let found =
+                    self.partition(place, &facts, is_subscribed, in_lag, is_written, evidence);
                 if is_subscribed {
                     facts.partitions.extend(found);
                 } else {
