@@ -156,7 +156,7 @@ pub(super) fn close_to_others(path: &Path) -> io::Result<()> {
 }
 
 /// Atomically replaces a file of the data directory `root`. It gets the owner and mode of broker.properties.
-pub(super) fn replace_file(root: &Path, name: &str, text: &str, syncs: bool) -> io::Result<()> {
+pub(super) fn replace_file(root: &Path, name: &str, text: &str) -> io::Result<()> {
     let model = root.join(PROPERTIES).metadata().map_err(at(root))?;
     let (path, new) = (root.join(name), root.join(format!("{name}.new")));
     let replace = || {
@@ -164,11 +164,9 @@ pub(super) fn replace_file(root: &Path, name: &str, text: &str, syncs: bool) -> 
         let mut file = File::create_new(&new)?;
         set_owner_and_mode(&file, &model);
         file.write_all(text.as_bytes())?;
-        if syncs {
-            file.sync_data()?;
-        }
+        file.sync_data()?;
         fs::rename(&new, &path)?;
-        if syncs { DiskFs.sync_dir(root) } else { Ok(()) }
+        DiskFs.sync_dir(root)
     };
     replace()
         .inspect_err(|_| drop(fs::remove_file(&new)))

@@ -6,17 +6,19 @@ use std::path::Path;
 
 use super::files::{at, create_dirs};
 use super::mark::{Mark, Member};
+use super::objects::Location;
 use super::partial::{self, Partial};
+use super::result::{Outcome, Recorder};
 use super::series::Series;
 use super::space::Reserve;
 use super::{
     Console, already_exists, check_data_directory, check_outside, contents, directory, format_time,
-    now_ms, result, verify,
+    now_ms, verify,
 };
 use crate::dump::directory::Totals;
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+use crate::storage::data_dir::last_backup::LastBackup;
 
 pub(crate) struct Backup<'a> {
     pub(crate) dir: &'a Path,
@@ -37,33 +39,36 @@ impl Backup<'_> {
             return Err(already_exists(self.copy));
         }
         let time_ms = now_ms();
-        let outcome = self.back_up();
+        let location = Location::Path(self.copy.to_owned());
+        let recorder = Recorder::single(self.dir, &location, self.keep)?;
+        let mut outcome = Outcome::default();
+        let damaged = self.back_up(&recorder, &mut outcome);
         let name = format!(
             "the backup of {} to {}",
             format_time(time_ms),
             self.copy.display()
         );
-        let problem = match &outcome {
+        let problem = match &damaged {
             Ok(0) => None,
             Ok(_) => Some(format!(
                 "{name} found damage; `mini-broker verify DIR` lists it"
             )),
             Err(error) => Some(format!("{name} failed: {error}")),
         };
-        let last = LastBackup {
+        outcome.last = LastBackup {
             good_ms: problem.is_none().then_some(time_ms),
             problem,
             due_ms: None,
         };
-        if let Err(error) = result::record(self.dir, Kind::Single, last) {
+        if let Err(error) = recorder.record(&outcome) {
             (self.console.warn)(&format!(
                 "`mini-broker status` will not show this backup, because its result cannot be recorded: {error}"
             ));
         }
-        outcome
+        damaged
     }
 
-    fn back_up(&self) -> io::Result<u64> {
+    fn back_up(&self, recorder: &Recorder, outcome: &mut Outcome) -> io::Result<u64> {
         let Some(keep) = self.keep else {
             return self.create(self.copy, format_time(now_ms()), None, None);
         };
@@ -71,7 +76,14 @@ impl Backup<'_> {
         let time = format_time(now_ms());
         let member = series.next(&time);
         let copy = self.copy.join(&member.name);
+        let lacks_last_copy = recorder.last_copy().is_some_and(|last| series.lacks(&last));
+        let name = member.name.clone();
         let damaged = self.create(&copy, time, Some(member), series.newest())?;
+        outcome.copy = Some(name);
+        if lacks_last_copy {
+            outcome.missed_ms = Some(now_ms());
+            (self.console.warn)(&recorder.missed_warning());
+        }
         if damaged == 0 {
             series.prune(usize::from(keep) - 1)?;
         }

@@ -56,6 +56,6 @@ impl Mark {
 
     /// Replaces the mark of a complete copy.
     pub(super) fn write(&self, copy: &Path) -> io::Result<()> {
-        replace_file(copy, BACKUP_MARK, &self.text()?, true)
+        replace_file(copy, BACKUP_MARK, &self.text()?)
     }
 }

@@ -1,46 +1,204 @@
-//! Leaves the result of a backup in the data directory, where the broker finds it for its warnings and metrics.
+//! Leaves the result of a backup in the data directory, where the broker finds it for its warnings
+//! and metrics. Each location has its own, so that one's success does not hide another's failure.
 
+use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::files::replace_file;
 use super::now_ms;
+use super::objects::Location;
 use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::PROPERTIES;
 use crate::storage::data_dir::last_backup::{
-    EmptyStart, Kind, LastBackup, RESTART_GRACE_MS, STARTED_EMPTY,
+    EmptyStart, Kind, LastBackup, LocationResult, RESTART_GRACE_MS, Results, STARTED_EMPTY,
 };
 use crate::storage::data_dir::lineage::DIRECTORY_ID;
 use crate::storage::data_dir::restore::BACKUP_MARK;
 
-/// Without `good_ms`, the recorded time stays. A copy is left unchanged, and so is the directory of a broker too old to show results.
-pub(crate) fn record(root: &Path, kind: Kind, mut result: LastBackup) -> io::Result<()> {
-    let is_copy = root.join(BACKUP_MARK).exists() && !root.join("LOCK").exists();
-    if is_copy || !root.join(DIRECTORY_ID).exists() {
-        return Ok(());
-    }
-    result.good_ms = result
-        .good_ms
-        .or_else(|| LastBackup::read(&DiskFs, root, kind).good_ms);
-    let text = serde_json::to_string(&result)? + "\n";
-    // A running continuous backup soon records another result.
-    replace_file(root, kind.file_name(), &text, result.due_ms.is_none())
+const LOCATIONS_MAX: usize = 16;
+
+/// The key of all runs without `--keep`, which may each have a new location.
+const SHARED: &str = "shared";
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The shortest time for which a missing copy is reported.
+const MISSED_WARNING_MS: i64 = 24 * HOUR_MS;
+
+/// What a backup has to record.
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// Without `good_ms`, the recorded time stays, and so does the problem unless there is another.
+    pub(super) last: LastBackup,
+    /// These two are as in [`LocationResult`]. `None` keeps the recorded value.
+    pub(super) copy: Option<String>,
+    pub(super) missed_ms: Option<i64>,
 }
 
-/// Records that the broker is about to start its backup process, possibly after a `problem`.
-pub(crate) fn record_start(root: &Path, problem: Option<String>) -> io::Result<()> {
-    let result = LastBackup {
-        good_ms: None,
-        problem,
-        due_ms: Some(now_ms() + RESTART_GRACE_MS),
-    };
-    record(root, Kind::Continuous, result)
+/// Reads and writes the result of one location.
+pub(crate) struct Recorder {
+    root: PathBuf,
+    kind: Kind,
+    location: Location,
+    hash: String,
+    is_shared: bool,
+}
+
+impl Recorder {
+    pub(crate) fn single(root: &Path, location: &Location, keep: Option<u16>) -> io::Result<Self> {
+        Ok(Self {
+            kind: Kind::Single,
+            is_shared: keep.is_none(),
+            ..Self::continuous(root, location)?
+        })
+    }
+
+    pub(crate) fn continuous(root: &Path, location: &Location) -> io::Result<Self> {
+        Ok(Self {
+            root: root.to_owned(),
+            kind: Kind::Continuous,
+            location: location.clone(),
+            hash: location.hash()?,
+            is_shared: false,
+        })
+    }
+
+    /// The last copy that a backup of either kind has recorded for this location.
+    pub(super) fn last_copy(&self) -> Option<String> {
+        let read = |kind| {
+            let mut results = Results::read(&DiskFs, &self.root, kind);
+            results.locations.remove(&self.hash)
+        };
+        let results = Kind::ALL.into_iter().filter_map(read);
+        let with_copy = results.filter(|result| result.copy.is_some());
+        with_copy.max_by_key(|result| result.last.good_ms)?.copy
+    }
+
+    /// The warning for a location that lacks that copy.
+    pub(super) fn missed_warning(&self) -> String {
+        format!(
+            "the backup to {} needs attention: the previous copy was not there. Its disk or \
+             bucket was probably emptied, exchanged or not mounted. If that is intended, this \
+             warning ends at the backup's first start after a day",
+            self.location
+        )
+    }
+
+    pub(super) fn record(&self, outcome: &Outcome) -> io::Result<()> {
+        self.update(&mut |results| self.insert(results, outcome))
+    }
+
+    /// Records a single backup that could not begin.
+    pub(crate) fn record_failure(&self, error: &io::Error) -> io::Result<()> {
+        let mut outcome = Outcome::default();
+        outcome.last.problem = Some(format!("the backup to {} failed: {error}", self.location));
+        self.record(&outcome)
+    }
+
+    /// Records that the broker is about to start its backup process, possibly after a `problem`.
+    /// This retires the location of an earlier `--backup`.
+    pub(crate) fn record_start(&self, problem: Option<String>) -> io::Result<()> {
+        let name = self.location.to_string();
+        let mut outcome = Outcome::default();
+        outcome.last.due_ms = Some(now_ms() + RESTART_GRACE_MS);
+        outcome.last.problem = problem.map(|problem| {
+            if problem.contains(&name) {
+                problem
+            } else {
+                format!("the backup to {name} failed: {problem}")
+            }
+        });
+        self.update(&mut |results| {
+            self.insert(results, &outcome);
+            let earlier = results.broker_location.replace(self.hash.clone());
+            if let Some(earlier) = earlier.filter(|earlier| *earlier != self.hash) {
+                results.locations.remove(&earlier);
+            }
+        })
+    }
+
+    /// A copy is left unchanged, and so is the directory of a broker too old to show results.
+    fn update(&self, change: &mut dyn FnMut(&mut Results)) -> io::Result<()> {
+        let root = &self.root;
+        let is_copy = root.join(BACKUP_MARK).exists() && !root.join("LOCK").exists();
+        if is_copy || !root.join(DIRECTORY_ID).exists() {
+            return Ok(());
+        }
+        // Backups to other locations replace the same file. Not every file system has locks.
+        let lock = File::open(root.join(PROPERTIES))?;
+        let _ = lock.lock();
+        let before = Results::read(&DiskFs, root, self.kind);
+        let mut results = before.clone();
+        change(&mut results);
+        results.summary = summarize(&results);
+        if results == before {
+            return Ok(());
+        }
+        let text = serde_json::to_string(&results)? + "\n";
+        replace_file(root, self.kind.file_name(), &text)
+    }
+
+    fn insert(&self, results: &mut Results, outcome: &Outcome) {
+        let now_ms = now_ms();
+        let key = if self.is_shared { SHARED } else { &self.hash };
+        let mut result = LocationResult::default();
+        if results.locations.is_empty() {
+            // An earlier release did not say which location this was.
+            result.last.good_ms = results.summary.good_ms;
+        }
+        result = results.locations.remove(key).unwrap_or(result);
+        // The rounding saves an idle backup from writing the file in each round.
+        result.tried_ms = now_ms - now_ms % HOUR_MS;
+        result.missed_ms = outcome.missed_ms.or(result.missed_ms);
+        let last = &outcome.last;
+        let unresolved = result.last.problem.filter(|_| last.good_ms.is_none());
+        let missed = result
+            .missed_ms
+            .filter(|time| now_ms.saturating_sub(*time) < MISSED_WARNING_MS)
+            .map(|_| self.missed_warning());
+        result.last = LastBackup {
+            good_ms: last.good_ms.or(result.last.good_ms),
+            problem: last.problem.clone().or(unresolved).or(missed),
+            due_ms: last.due_ms,
+        };
+        if self.is_shared {
+            result.missed_ms = None;
+        } else {
+            result.name = Some(self.location.to_string());
+            result.copy = outcome.copy.clone().or(result.copy);
+        }
+        make_room(results, now_ms);
+        results.locations.insert(key.to_owned(), result);
+    }
+}
+
+/// Makes room for one location. Those that raise no warning go first, and then the oldest.
+fn make_room(results: &mut Results, now_ms: i64) {
+    let locations = &mut results.locations;
+    locations.retain(|_, result| !result.is_forgotten(now_ms));
+    let least_important = locations.iter().min_by_key(|(_, result)| {
+        let may_warn = result.last.problem.is_some() || result.last.due_ms.is_some();
+        (may_warn, result.tried_ms)
+    });
+    if locations.len() >= LOCATIONS_MAX
+        && let Some(key) = least_important.map(|(key, _)| key.clone())
+    {
+        locations.remove(&key);
+    }
+}
+
+fn summarize(results: &Results) -> LastBackup {
+    let all = || results.locations.values().map(|result| &result.last);
+    let newest_good_ms = all().filter_map(|last| last.good_ms).max();
+    LastBackup {
+        // Retiring a location does not reset the metric.
+        good_ms: newest_good_ms.or(results.summary.good_ms),
+        problem: all().find_map(|last| last.problem.clone()),
+        due_ms: all().filter_map(|last| last.due_ms).min(),
+    }
 }
 
 pub(crate) fn record_empty_start(root: &Path, start: &EmptyStart) -> io::Result<()> {
-    replace_file(
-        root,
-        STARTED_EMPTY,
-        &(serde_json::to_string(start)? + "\n"),
-        true,
-    )
+    replace_file(root, STARTED_EMPTY, &(serde_json::to_string(start)? + "\n"))
 }

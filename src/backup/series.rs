@@ -100,6 +100,12 @@ impl<'a> Series<'a> {
         self.copies.last().map(|copy| copy.path.as_path())
     }
 
+    /// Whether it has neither this copy nor a later one, whose backup may have deleted it.
+    pub(super) fn lacks(&self, name: &str) -> bool {
+        let path = self.dir.join(name);
+        !self.copies.iter().any(|copy| copy.path >= path) && !path.exists()
+    }
+
     /// Names the copy that begins at `time`.
     pub(super) fn next(&self, time: &str) -> Member {
         let mut number = self

@@ -20,10 +20,7 @@ from machine import TIMEOUT, Machine, descendants
 from store import Unavailable, wait_for
 
 EXEMPT = (
-    # The status of a running backup, which the next round replaces.
-    "last-backup-continuous",
-    "last-backup-continuous.new",
-    # Locks. The length of the first only decides on a warning.
+    # Locks.
     "backup-state.*.lock",
     "LOCK",
 )

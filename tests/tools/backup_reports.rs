@@ -33,10 +33,18 @@ pub(crate) fn status(server: &Server) -> String {
     out
 }
 
-/// Moves a time in a JSON file into the past.
-fn backdate(path: &Path, key: &str, minutes: i64) {
+/// Moves a time in a JSON file into the past, also for each location.
+pub(crate) fn backdate(path: &Path, key: &str, minutes: i64) {
     let mut json: serde_json::Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
-    json[key] = (json[key].as_i64().unwrap() - minutes * 60_000).into();
+    let change = |result: &mut serde_json::Value| {
+        if let Some(time) = result[key].as_i64() {
+            result[key] = (time - minutes * 60_000).into();
+        }
+    };
+    change(&mut json);
+    if let Some(serde_json::Value::Object(locations)) = json.get_mut("locations") {
+        locations.values_mut().for_each(change);
+    }
     fs::write(path, json.to_string()).unwrap();
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::backup_reports::{status, wait_until};
 use crate::harness::{BINARY, Server, pause};
 use crate::setup::{Dir, str, tool};
 
@@ -68,14 +69,7 @@ fn the_broker_serves_while_its_backup_fails_and_restarts_it() {
     }
     fs::create_dir(&mount.data).unwrap();
     wait_for_log(&server, "stored the copy");
-    assert!(
-        !server
-            .client()
-            .list("WARNINGS")
-            .1
-            .concat()
-            .contains("shop failed")
-    );
+    wait_until(&server, &|| !status(&server).contains("shop failed"));
     assert!(server.stop().success());
 }
 
@@ -133,17 +127,6 @@ fn objects_of_each_format_restore() {
         assert_eq!(values(&server), ["first", "second"]);
         assert_eq!(server.client().list("OFFSETS large").1, ["0\t0\t9"]);
         assert!(!dir.data.join("deleted-0").exists());
-    }
-}
-
-#[test]
-fn a_store_that_has_lost_its_copies_raises_a_warning() {
-    let (dir, store) = (Dir::new(), Dir::new());
-    for words in ["stored the copy", "earlier copies are gone"] {
-        let server = Server::start(&dir.data, &["--backup", str(&store.data)]);
-        wait_for_log(&server, words);
-        assert!(server.stop().success());
-        fs::remove_dir_all(&store.data).unwrap();
     }
 }
 

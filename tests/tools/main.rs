@@ -11,6 +11,7 @@ mod harness;
 mod backup;
 mod backup_checks;
 mod backup_interference;
+mod backup_locations;
 mod backup_reports;
 mod backup_series;
 mod cleanup;

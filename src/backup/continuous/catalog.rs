@@ -78,6 +78,10 @@ fn stamp(time_ms: i64) -> String {
     format_time(time_ms).replace([':', '-'], "")
 }
 
+fn stamp_in(name: &str) -> Option<&str> {
+    name.split('-').nth(1)
+}
+
 pub(super) fn new_name(number: u64, time_ms: i64) -> io::Result<String> {
     let mut random = [0; 4];
     entropy::fill(&mut random)?;
@@ -271,6 +275,11 @@ impl DatedCopy {
         self.first.as_ref()?.keep
     }
 
+    /// The name of the copy that it continues.
+    pub(super) fn previous_copy(&self) -> Option<&str> {
+        Some(&self.first.as_ref()?.previous.as_ref()?.copy)
+    }
+
     pub(super) fn is_written_by(&self, identity: &Identity) -> bool {
         self.first
             .as_ref()
@@ -308,7 +317,7 @@ impl DatedCopy {
     pub(super) fn had_begun_at(&self, time_ms: i64) -> bool {
         match &self.first {
             Some(first) => first.time_ms <= time_ms,
-            None => self.name.split('-').nth(1) < Some(&stamp(time_ms)),
+            None => stamp_in(&self.name) < Some(&stamp(time_ms)),
         }
     }
 }
@@ -328,6 +337,8 @@ pub(super) struct Succession {
     pub(super) number: u64,
     pub(super) previous: Option<Link>,
     pub(super) other_branches: Vec<String>,
+    /// Whether the store lacks the last copy that the directory has stored there.
+    pub(super) lacks_previous: bool,
 }
 
 /// A row of `restore --list`.
@@ -388,6 +399,13 @@ impl Catalog {
             return Ok(());
         }
         confirm_missing(store, &point::key(name, 0))
+    }
+
+    /// Whether it has neither this copy nor a later one, whose writer may have pruned it.
+    fn lacks(&self, name: &str) -> bool {
+        !self
+            .names()
+            .any(|other| other == name || stamp_in(other) > stamp_in(name))
     }
 
     fn first_headers(&self) -> impl Iterator<Item = &Header> {
@@ -467,6 +485,10 @@ impl Catalog {
         self.copies.iter().find(|copy| copy.name == name)
     }
 
+    pub(super) fn has_first_point(&self, name: &str) -> bool {
+        self.find(name).is_some_and(|copy| copy.first.is_some())
+    }
+
     /// The last point of a copy, which may be missing if a later copy names it.
     pub(super) fn last_known(&self, copy: &DatedCopy) -> u64 {
         let links = self
@@ -531,13 +553,9 @@ impl Catalog {
             .copies
             .iter()
             .rfind(|copy| copy.is_written_by(identity))?;
-        self.copies.iter().find(|copy| {
-            let link = copy
-                .first
-                .as_ref()
-                .and_then(|first| first.previous.as_ref());
-            link.is_some_and(|link| link.copy == own.name) && self.supersedes(copy, own)
-        })
+        self.copies
+            .iter()
+            .find(|copy| copy.previous_copy() == Some(&own.name) && self.supersedes(copy, own))
     }
 
     /// The copy that a directory continues; `None` if it has no claim to any.
@@ -564,20 +582,24 @@ impl Catalog {
         }
     }
 
-    /// `own` is the copy that this process wrote last.
+    /// `own` is the copy that this process wrote last, and `last_copy` the last one that the
+    /// directory is known to have stored.
     pub(super) fn succession(
         &self,
         store: &dyn ObjectStore,
         identity: &Identity,
         own: Option<&str>,
+        last_copy: Option<&str>,
     ) -> io::Result<Succession> {
         let restored = identity.restored.as_ref().map(|(name, _)| name.as_str());
-        for name in own.into_iter().chain(restored) {
+        for name in own.into_iter().chain(restored).chain(last_copy) {
             self.confirm(store, name)?;
         }
+        let lacks_previous = last_copy.is_some_and(|name| self.lacks(name));
         let Some(newest) = self.copies.last() else {
             return Ok(Succession {
                 number: 1,
+                lacks_previous,
                 ..Succession::default()
             });
         };
@@ -605,6 +627,7 @@ impl Catalog {
             number: newest.number + 1,
             previous: Some(previous),
             other_branches,
+            lacks_previous,
         })
     }
 
@@ -630,7 +653,7 @@ impl Catalog {
                 points: points.numbers.len() as u64,
                 bytes: last.as_ref().map(|last| last.bytes),
                 directory_id: first.map(|first| first.directory_id.clone()),
-                continues: first.and_then(|first| number_in(&first.previous.as_ref()?.copy)),
+                continues: copy.previous_copy().and_then(number_in),
                 is_complete: first.is_some()
                     && last.is_some()
                     && points.has_all(0..=self.last_known(copy)),

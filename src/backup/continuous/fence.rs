@@ -1,14 +1,15 @@
 //! Stops a broker and its backup once another directory has continued their history.
 //!
-//! The store is asked only after a gap in which a takeover can have happened. An original that
-//! stores points without such a gap is alive, so a rehearsal beside it must become a fork.
+//! The store is asked only after a gap in which a takeover can have happened: a start, an outage,
+//! a pause, or a time in which the points went somewhere else. An original that stores points
+//! without such a gap is alive, so a rehearsal beside it must become a fork.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::catalog::{self, Catalog};
-use super::identity::{self, Identity, Replacement, State};
+use super::identity::{Identity, Replacement, State};
 use crate::backup::now_ms;
 use crate::backup::objects::{Location, ObjectStore};
 
@@ -39,6 +40,8 @@ pub(super) struct Fence {
     root: PathBuf,
     store: Arc<dyn ObjectStore>,
     location_hash: String,
+    /// A mount can put another store at a path without any gap.
+    pub(super) is_path: bool,
     interval_ms: i64,
     /// When a gap begins, by the wall clock, which also runs during a suspend.
     pub(super) deadline_ms: i64,
@@ -58,7 +61,8 @@ impl Fence {
         Ok(Self {
             root: root.to_owned(),
             store,
-            location_hash: identity::hash(location)?,
+            location_hash: location.hash()?,
+            is_path: matches!(location, Location::Path(_)),
             interval_ms,
             deadline_ms: 0,
             is_in_doubt: true,
@@ -87,6 +91,12 @@ impl Fence {
         Ok(())
     }
 
+    /// As [`Self::check`], for a store that turns out to lack the copy `own`.
+    pub(super) fn check_now(&mut self, own: &str) -> io::Result<()> {
+        self.is_in_doubt = true;
+        self.check(Some(own))
+    }
+
     pub(super) fn end_round(&mut self, has_succeeded: bool) {
         self.is_in_doubt = !has_succeeded;
         self.checked_copies = None;
@@ -107,9 +117,13 @@ impl Fence {
         }
     }
 
-    fn noted_copy(&self) -> Option<String> {
+    fn note(&self) -> Option<Replacement> {
         let mut notes = State::read(&self.root).replaced_by.into_iter();
-        Some(notes.find(|note| note.location == self.location_hash)?.copy)
+        notes.find(|note| note.location == self.location_hash)
+    }
+
+    fn noted_copy(&self) -> Option<String> {
+        self.note().map(|note| note.copy)
     }
 
     fn check_copies(&self, names: &[String]) -> io::Result<()> {
@@ -119,7 +133,7 @@ impl Fence {
         let identity = Identity::read(&self.root)?;
         let header = catalog::first_header(&*self.store, newest)?;
         if header.is_some_and(|first| identity.wrote(&first)) {
-            return self.clear_note();
+            return self.clear_note(names);
         }
         let catalog = Catalog::read(&*self.store)?;
         // Some stores still list the folder of a deleted copy.
@@ -128,7 +142,7 @@ impl Fence {
             .last()
             .is_some_and(|copy| copy.is_written_by(&identity))
         {
-            return self.clear_note();
+            return self.clear_note(names);
         }
         let successor = match self.noted_copy() {
             // That copy has been pruned.
@@ -138,6 +152,10 @@ impl Fence {
         let Some(successor) = successor else {
             return self.check_note();
         };
+        let continued = match self.note() {
+            Some(note) => note.continued,
+            None => successor.previous_copy().map(str::to_owned),
+        };
         // Without the note, the directory is still refused whenever the store can be reached.
         let _ = State::update(&self.root, &|state| {
             state
@@ -146,6 +164,7 @@ impl Fence {
             state.replaced_by.push(Replacement {
                 location: self.location_hash.clone(),
                 copy: successor.name.clone(),
+                continued: continued.clone(),
             });
         });
         Err(io::Error::other(Replaced {
@@ -153,14 +172,16 @@ impl Fence {
         }))
     }
 
-    fn clear_note(&self) -> io::Result<()> {
-        if self.check_note().is_err() {
-            State::update(&self.root, &|state| {
-                state
-                    .replaced_by
-                    .retain(|note| note.location != self.location_hash);
-            })?;
+    /// Called if the newest of `names` is this directory's.
+    fn clear_note(&self, names: &[String]) -> io::Result<()> {
+        let Some(note) = self.note() else {
+            return Ok(());
+        };
+        // Copies below an empty mount point do not show that the successor is gone.
+        if note.continued.is_some_and(|copy| !names.contains(&copy)) {
+            return self.check_note();
         }
-        Ok(())
+        let others = |note: &Replacement| note.location != self.location_hash;
+        State::update(&self.root, &|state| state.replaced_by.retain(others)).map(drop)
     }
 }

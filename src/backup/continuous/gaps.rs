@@ -128,7 +128,7 @@ impl Gaps {
         } else if text.is_empty() {
             fs::remove_file(file)
         } else {
-            replace_file(root, REMOVED_SEGMENTS, &format!("{text}\n"), true)
+            replace_file(root, REMOVED_SEGMENTS, &format!("{text}\n"))
         };
         self.is_unrecorded = result.is_err();
     }

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::blocks::Sha256;
 use super::point::Header;
 use crate::backup::cut::cluster_id;
 use crate::backup::files::{at, set_attributes};
@@ -43,9 +42,11 @@ pub(super) struct State {
 /// A copy of a directory that has taken over from this one.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Replacement {
-    /// From [`hash`].
+    /// From [`Location::hash`].
     pub(super) location: String,
     pub(super) copy: String,
+    /// The copy of this directory that the takeover continued.
+    pub(super) continued: Option<String>,
 }
 
 impl State {
@@ -90,19 +91,20 @@ fn open_or_create(root: &Path, name: &str) -> io::Result<File> {
     }
 }
 
-/// Eight hexadecimal digits that stand for a location.
-pub(super) fn hash(location: &Location) -> io::Result<String> {
-    let place = match location {
-        Location::Path(path) => Location::Path(std::path::absolute(path)?.components().collect()),
-        Location::Bucket { .. } => location.clone(),
-    };
-    let hash = Sha256::of(place.to_string().as_bytes()).to_string();
-    Ok(format!("{hash:.8}"))
+fn lock_name(location: &Location) -> io::Result<String> {
+    Ok(format!("{BACKUP_STATE}.{}.lock", location.hash()?))
+}
+
+/// Whether a release up to 0.10.0 has stored a point there. It recorded no copy, but gave the lock
+/// file a length.
+pub(super) fn has_old_backup(root: &Path, location: &Location) -> bool {
+    let lock = lock_name(location).and_then(|name| root.join(name).metadata());
+    lock.is_ok_and(|lock| lock.len() > 0)
 }
 
 /// Excludes a second backup to the same place, which would look like a fork. With read access only, there may be no lock.
 pub(super) fn lock(root: &Path, location: &Location) -> io::Result<Option<File>> {
-    let name = format!("{BACKUP_STATE}.{}.lock", hash(location)?);
+    let name = lock_name(location)?;
     let file = open_or_create(root, &name)
         .or_else(|_| File::open(root.join(&name)))
         .ok();

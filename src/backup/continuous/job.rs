@@ -13,8 +13,9 @@ use super::outdated::describe_superseded;
 use super::upkeep::{DAMAGED, Findings, Keep};
 use super::writer::{IDLE_INTERVAL_MS, Writer};
 use crate::backup::objects::{Location, ObjectStore};
-use crate::backup::{Console, now_ms, result, verify};
-use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+use crate::backup::result::{Outcome, Recorder};
+use crate::backup::{Console, now_ms, verify};
+use crate::storage::data_dir::last_backup::LastBackup;
 
 const INSPECTION_INTERVAL: Duration = Duration::from_hours(1);
 
@@ -43,24 +44,28 @@ impl Job<'_> {
     /// Stores one copy. If that has a problem, it is kept, but the result is an error.
     pub(crate) fn once(&self, allow_damage: bool) -> io::Result<()> {
         let _lock = identity::lock(self.root, self.location)?;
-        let mut outcome = LastBackup::default();
-        let stored = self.store_copy(allow_damage, &mut outcome);
-        if let Err(error) = stored {
-            outcome.problem = Some(self.failure(&error));
+        let recorder = Recorder::single(self.root, self.location, self.keep)?;
+        let mut outcome = Outcome::default();
+        if let Err(error) = self.store_copy(allow_damage, &recorder, &mut outcome) {
+            outcome.last.problem = Some(self.failure(&error));
         }
-        let problem = outcome.problem.clone();
-        if let Err(error) = result::record(self.root, Kind::Single, outcome) {
+        if let Err(error) = recorder.record(&outcome) {
             self.warn_unrecorded(&error);
         }
-        if let Some(problem) = problem {
+        if let Some(problem) = outcome.last.problem {
             return Err(io::Error::other(problem));
         }
         (self.console.print)(&format!("the backup is complete: {}", self.location));
         Ok(())
     }
 
-    fn store_copy(&self, allow_damage: bool, outcome: &mut LastBackup) -> io::Result<()> {
-        let mut writer = self.open(0)?;
+    fn store_copy(
+        &self,
+        allow_damage: bool,
+        recorder: &Recorder,
+        outcome: &mut Outcome,
+    ) -> io::Result<()> {
+        let mut writer = self.open(0, recorder)?;
         if let Some(warning) = describe_superseded(&*self.store, self.root)? {
             (self.console.warn)(&self.attention(&warning));
         }
@@ -71,6 +76,11 @@ impl Job<'_> {
             )));
         }
         store_making_room(&mut writer, is_damaged)?;
+        outcome.copy = writer.stored.as_ref().map(|point| point.copy.clone());
+        outcome.missed_ms = writer.missed_ms;
+        if writer.has_missed_copy() {
+            (self.console.warn)(&recorder.missed_warning());
+        }
         writer.start_checkpoint();
         writer.wait_for_background();
         if let Some(inspection) =
@@ -80,33 +90,24 @@ impl Job<'_> {
         }
         while writer.sweep() {}
         let problem = writer.problem().or(is_damaged.then(|| DAMAGED.to_owned()));
-        outcome.problem = problem.map(|problem| self.attention(&problem));
-        outcome.good_ms = writer.good_ms().filter(|_| !is_damaged);
+        outcome.last.problem = problem.map(|problem| self.attention(&problem));
+        outcome.last.good_ms = writer.good_ms().filter(|_| !is_damaged);
         Ok(())
     }
 
     /// Stores a point at each interval, and a last one after `stop`. Only a failed start or last
     /// point is an error, or a takeover by another directory.
     pub(crate) fn follow(&self, every: Duration, stop: &Receiver<()>) -> io::Result<()> {
-        let lock = identity::lock(self.root, self.location)?;
+        let _lock = identity::lock(self.root, self.location)?;
         let mut follower = match Follower::new(self, every) {
             Err(error) if !is_replaced(&error) => {
                 return Err(io::Error::other(self.failure(&error)));
             }
             result => result?,
         };
-        // The lock file is empty until this location has a point.
-        let mut unused = lock
-            .as_ref()
-            .filter(|file| file.metadata().is_ok_and(|found| found.len() == 0));
-        follower.writer.has_lost_history =
-            lock.is_some() && unused.is_none() && follower.writer.is_first();
         loop {
             let next = Instant::now() + every;
             follower.round()?;
-            if let Some(file) = unused.take_if(|_| follower.writer.stored.is_some()) {
-                let _ = file.set_len(1);
-            }
             let mut has_garbage = true;
             loop {
                 has_garbage = has_garbage && follower.writer.sweep();
@@ -127,7 +128,7 @@ impl Job<'_> {
         }
     }
 
-    fn open(&self, interval_ms: i64) -> io::Result<Writer> {
+    fn open(&self, interval_ms: i64, recorder: &Recorder) -> io::Result<Writer> {
         let mut fence = Fence::new(
             self.root,
             self.location,
@@ -135,7 +136,11 @@ impl Job<'_> {
             interval_ms,
         )?;
         fence.check(None)?;
-        let mut writer = Writer::open(self.root, Arc::clone(&self.store), self.console, now_ms())?;
+        // An empty name stands for any copy.
+        let unnamed = || identity::has_old_backup(self.root, self.location).then(String::new);
+        let last_copy = recorder.last_copy().or_else(unnamed);
+        let store = Arc::clone(&self.store);
+        let mut writer = Writer::open(self.root, store, self.console, last_copy, now_ms())?;
         writer.keep = self.keep;
         writer.fence = Some(fence);
         if writer.is_first() {
@@ -188,6 +193,7 @@ fn with_advice(writer: &Writer, error: io::Error) -> io::Error {
 pub(super) struct Follower<'a> {
     job: &'a Job<'a>,
     pub(super) writer: Writer,
+    recorder: Recorder,
     started_ms: i64,
     /// The age at which the last point is overdue.
     age_max_ms: i64,
@@ -210,9 +216,11 @@ pub(super) struct Follower<'a> {
 impl<'a> Follower<'a> {
     pub(super) fn new(job: &'a Job<'a>, every: Duration) -> io::Result<Self> {
         let every_ms = i64::try_from(every.as_millis()).map_err(io::Error::other)?;
+        let recorder = Recorder::continuous(job.root, job.location)?;
         let mut follower = Self {
             job,
-            writer: job.open(every_ms)?,
+            writer: job.open(every_ms, &recorder)?,
+            recorder,
             started_ms: now_ms(),
             age_max_ms: every_ms + IDLE_INTERVAL_MS + GRACE_MS,
             inspection: None,
@@ -322,12 +330,11 @@ impl<'a> Follower<'a> {
         let superseded = self.superseded.as_ref().map(|warning| {
             format!("{warning}. A restart after the first new copy ends this warning")
         });
-        let problem = rival
-            .or(self.writer.problem())
-            .or(unchecked)
-            .or(lost)
-            .or(superseded)?;
-        Some(self.job.attention(&problem))
+        let problem = rival.or(self.writer.problem()).or(unchecked);
+        if problem.is_none() && self.writer.has_missed_copy() {
+            return Some(self.recorder.missed_warning());
+        }
+        Some(self.job.attention(&problem.or(lost).or(superseded)?))
     }
 
     /// Collects the findings of an inspection, and starts the next if it is due.
@@ -361,13 +368,18 @@ impl<'a> Follower<'a> {
     }
 
     fn record(&mut self, is_running: bool) {
-        let stored_ms = self.writer.stored.as_ref().map(|point| point.time_ms);
-        let outcome = LastBackup {
-            good_ms: self.writer.good_ms(),
-            problem: self.problem.clone(),
-            due_ms: is_running.then(|| stored_ms.unwrap_or(self.started_ms) + self.age_max_ms),
+        let stored = self.writer.stored.as_ref();
+        let stored_ms = stored.map_or(self.started_ms, |point| point.time_ms);
+        let outcome = Outcome {
+            last: LastBackup {
+                good_ms: self.writer.good_ms(),
+                problem: self.problem.clone(),
+                due_ms: is_running.then_some(stored_ms + self.age_max_ms),
+            },
+            copy: stored.map(|point| point.copy.clone()),
+            missed_ms: self.writer.missed_ms,
         };
-        if let Err(error) = result::record(self.job.root, Kind::Continuous, outcome)
+        if let Err(error) = self.recorder.record(&outcome)
             && !std::mem::replace(&mut self.has_warned_unrecorded, true)
         {
             self.job.warn_unrecorded(&error);

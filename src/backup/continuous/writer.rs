@@ -44,6 +44,8 @@ struct OpenCopy {
     /// Set while the tracker has changes that no usable point has. Only a point 0 can then follow.
     is_behind_tracker: bool,
     has_lost_objects: bool,
+    /// When it began, if the store lacked the previous copy then.
+    missed_ms: Option<i64>,
     is_pruned: bool,
     /// Blocks that only deleted copies needed.
     garbage: Vec<Sha256>,
@@ -65,6 +67,7 @@ impl OpenCopy {
             checkpoints: Checkpoints::default(),
             is_behind_tracker: false,
             has_lost_objects: false,
+            missed_ms: succession.lacks_previous.then_some(now_ms),
             is_pruned: false,
             garbage: Vec::new(),
             reclaimer: Reclaimer::default(),
@@ -149,6 +152,10 @@ pub(super) struct Writer {
     has_diverged: bool,
     /// The latest point that the store has confirmed.
     pub(super) stored: Option<Header>,
+    /// The last copy that this directory has stored in this location, also in an earlier process.
+    last_copy: Option<String>,
+    /// See [`OpenCopy::missed_ms`]; that of the latest such copy that this process has stored.
+    pub(super) missed_ms: Option<i64>,
     pub(super) fork: Option<String>,
     /// Whether the store has lost objects of this directory. A new copy does not bring the earlier moments back.
     pub(super) has_lost_history: bool,
@@ -161,11 +168,12 @@ impl Writer {
         root: &Path,
         store: Arc<dyn ObjectStore>,
         console: Console,
+        last_copy: Option<String>,
         now_ms: i64,
     ) -> io::Result<Self> {
         let (identity, catalog) = (Identity::read(root)?, Catalog::read(&*store)?);
         let copy = OpenCopy::begin(
-            catalog.succession(&*store, &identity, None)?,
+            catalog.succession(&*store, &identity, None, last_copy.as_deref())?,
             &identity,
             now_ms,
         );
@@ -183,6 +191,8 @@ impl Writer {
             pending: None,
             has_diverged: false,
             stored: None,
+            last_copy,
+            missed_ms: None,
             fork: None,
             has_lost_history: false,
             prune_error: None,
@@ -192,6 +202,11 @@ impl Writer {
     /// Whether the store was empty, and still is.
     pub(super) fn is_first(&self) -> bool {
         self.copy.next.previous.is_none()
+    }
+
+    /// Whether the store lacks the previous copy, or did when this process stored a new one.
+    pub(super) fn has_missed_copy(&self) -> bool {
+        self.copy.missed_ms.or(self.missed_ms).is_some()
     }
 
     /// Takes a cut, and stores it unless nothing has changed.
@@ -341,13 +356,12 @@ impl Writer {
                 Succession {
                     number: copy.number + 1,
                     previous: copy.next.previous.clone(),
-                    other_branches: Vec::new(),
+                    ..Succession::default()
                 }
             } else {
                 self.read_succession(identity, is_exchanged)?
             };
         self.copy = OpenCopy::begin(succession, identity, now_ms);
-        self.has_lost_history |= self.stored.is_some() && self.is_first();
         if !self.tracker.has_uploads() {
             self.uploader.begin_copy();
         }
@@ -374,12 +388,18 @@ impl Writer {
         if let Some(link) = &next.previous {
             catalog.confirm(store, &link.copy)?;
         }
+        // A takeover may have happened while this writer stored its points somewhere else.
+        if let Some((fence, stored)) = self.fence.as_mut().zip(self.stored.as_ref())
+            && !catalog.has_first_point(&stored.copy)
+        {
+            fence.check_now(&stored.copy)?;
+        }
         let own = Some(next)
             .filter(|next| next.number > 0)
             .or(self.stored.as_ref())
             .filter(|point| point.directory_id == identity.id);
-        let mut succession =
-            catalog.succession(store, identity, own.map(|point| point.copy.as_str()))?;
+        let own = own.map(|point| point.copy.as_str());
+        let mut succession = catalog.succession(store, identity, own, self.last_copy.as_deref())?;
         if self.has_diverged {
             succession.other_branches = catalog.branches();
         }
@@ -445,10 +465,30 @@ impl Writer {
         Ok(())
     }
 
+    /// Ends the current copy if a mount has hidden it. Its next point would otherwise land in
+    /// another history, and fork that.
+    fn abandon_hidden_copy(&mut self) -> io::Result<()> {
+        let is_path = self.fence.as_ref().is_some_and(|fence| fence.is_path);
+        // A bucket is spared this request unless it has already seemed to be another one.
+        if (is_path || self.has_missed_copy())
+            && !self.copy.has_lost_objects
+            && let Some(stored) = self.stored_in_copy()
+            && !self.store.has(&point::key(&stored.copy, 0))?
+            && let Some(inspection) = self.inspection(None)
+            && let Some(blocks) = inspection.check_last_point(Duration::MAX)?
+        {
+            self.note_lost(blocks);
+            self.pending = None;
+            self.copy.is_behind_tracker = true;
+        }
+        Ok(())
+    }
+
     fn send_pending(&mut self) -> io::Result<()> {
         if let Some(fence) = &mut self.fence {
             fence.check(self.stored.as_ref().map(|point| point.copy.as_str()))?;
         }
+        self.abandon_hidden_copy()?;
         let Some((header, object)) = &self.pending else {
             return Ok(());
         };
@@ -469,6 +509,8 @@ impl Writer {
         }
         if header.number == 0 {
             self.has_diverged = false;
+            self.last_copy = Some(header.copy.clone());
+            self.missed_ms = self.copy.missed_ms.or(self.missed_ms);
             activity::set_first_copy(false);
             let size = HumanBytes(header.bytes);
             (self.console.print)(&format!("stored the copy {} of {size}", header.copy));

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
 
+use ring::digest::{SHA256, digest};
+
 use super::directory::Directory;
 use super::http::{Access, Variables};
 use super::profile;
@@ -63,6 +65,18 @@ impl Location {
         }
         let name = name.to_owned();
         Ok(Self::Bucket { name, prefix })
+    }
+
+    /// Eight hexadecimal digits that stand for it. Links are not resolved, so the hash is the same
+    /// whether or not a share is mounted.
+    pub(crate) fn hash(&self) -> io::Result<String> {
+        let place = match self {
+            Self::Path(path) => Self::Path(std::path::absolute(path)?.components().collect()),
+            Self::Bucket { .. } => self.clone(),
+        };
+        let hash = digest(&SHA256, place.to_string().as_bytes());
+        let start = hash.as_ref().first_chunk().copied().unwrap_or_default();
+        Ok(format!("{:08x}", u32::from_be_bytes(start)))
     }
 
     /// Checks the configuration, but sends no request. The reserve applies to a path.

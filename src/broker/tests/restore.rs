@@ -209,3 +209,24 @@ fn a_continuous_backup_hides_no_failed_copy_and_can_be_overdue() {
     rig.later(second() * 2);
     assert!(warning(&rig).unwrap().contains("is overdue"));
 }
+
+#[test]
+fn each_continuous_backup_holds_back_compaction_until_it_is_overdue() {
+    let mut rig = rig(&[]);
+    let now_ms = rig.now().wall_ms;
+    let result = |name: &str, good_ms: i64, due_in_ms: i64| {
+        let due_ms = now_ms + due_in_ms;
+        serde_json::json!({"name": name, "good_ms": good_ms, "due_ms": due_ms, "tried_ms": now_ms})
+    };
+    let locations = [("a", result("nas", 5, 1000)), ("b", result("usb", 7, 9000))];
+    let text = serde_json::json!({"locations": serde_json::Value::from_iter(locations)});
+    let path = Path::new("/data/last-backup-continuous");
+    let file = rig.mem.open(path, OpenMode::CreateNew).unwrap();
+    file.write_all_at(text.to_string().as_bytes(), 0).unwrap();
+    assert_eq!(rig.broker.store.logs.running_backup_ms(rig.now()), Some(5));
+    rig.later(second() * 2);
+    let logs = &rig.broker.store.logs;
+    assert_eq!(logs.running_backup_ms(rig.now()), Some(7));
+    let warning = logs.backup_warning(rig.now()).unwrap();
+    assert!(warning.contains("to nas is overdue") && !warning.contains("usb"));
+}

@@ -4,51 +4,37 @@ use crate::api::Now;
 use crate::broker::logs::Logs;
 use crate::fs::Fs;
 use crate::storage::data_dir::last_backup::{
-    EmptyStart, Kind, LastBackup, RESTART_GRACE_MS, STARTED_EMPTY,
+    EmptyStart, Kind, LastBackup, RESTART_GRACE_MS, Results, STARTED_EMPTY,
 };
 
 const EMPTY_START_WARNING_MS: i64 = 24 * 3_600_000;
 
 impl<F: Fs> Logs<F> {
-    fn last_backup(&self, kind: Kind) -> LastBackup {
-        LastBackup::read(&self.fs, &self.settings.data_dir, kind)
+    fn backup_results(&self, kind: Kind) -> Results {
+        Results::read(&self.fs, &self.settings.data_dir, kind)
     }
 
     /// The time of the last good backup of any kind; 0 if there was none.
     pub(in crate::broker) fn last_backup_ms(&self) -> u64 {
-        let times = Kind::ALL.map(|kind| self.last_backup(kind).good_ms);
+        let times = Kind::ALL.map(|kind| self.backup_results(kind).summary.good_ms);
         times.into_iter().flatten().fold(0, i64::max).unsigned_abs()
     }
 
-    /// The time of the continuous backup's last point, unless it has stopped or fallen behind.
+    /// The time up to which all continuous backups have stored their points, apart from those that
+    /// have stopped or fallen behind.
     pub(in crate::broker) fn running_backup_ms(&self, now: Now) -> Option<i64> {
-        let last = self.last_backup(Kind::Continuous);
-        let (good_ms, mut due_ms) = last.good_ms.zip(last.due_ms)?;
-        if last.problem.is_some() {
-            // Points with damage and failed starts both advance the due time.
-            due_ms = good_ms.saturating_add(RESTART_GRACE_MS);
-        }
-        (now.wall_ms <= due_ms).then_some(good_ms)
+        let results = self.backup_results(Kind::Continuous).current(now.wall_ms);
+        let times = results.iter().filter_map(|(_, last)| running_ms(last, now));
+        times.min()
     }
 
     pub(in crate::broker) fn backup_warning(&self, now: Now) -> Option<String> {
-        let describe = |kind: Kind| {
-            let last = self.last_backup(kind);
-            let is_first =
-                last.due_ms.is_some() && last.good_ms.is_none() && last.problem.is_none();
-            let first = is_first.then(|| {
-                "the continuous backup has started, but its first copy is not complete yet"
-                    .to_owned()
-            });
-            let overdue = absence(kind, &last, now).map(|state| {
-                format!(
-                    "the continuous backup {state}. If you have ended it for good, remove {} from the data directory",
-                    kind.file_name()
-                )
-            });
-            last.problem.into_iter().chain(first).chain(overdue)
-        };
-        let problems: Vec<_> = Kind::ALL.into_iter().flat_map(describe).collect();
+        let mut problems = Vec::new();
+        for kind in Kind::ALL {
+            for (name, last) in self.backup_results(kind).current(now.wall_ms) {
+                problems.extend(describe(kind, name.as_deref(), &last, now));
+            }
+        }
         // A problem names paths, which may contain anything.
         (!problems.is_empty()).then(|| problems.join("; ").replace(char::is_control, " "))
     }
@@ -62,6 +48,39 @@ impl<F: Fs> Logs<F> {
             )
         })
     }
+}
+
+fn running_ms(last: &LastBackup, now: Now) -> Option<i64> {
+    let (good_ms, mut due_ms) = last.good_ms.zip(last.due_ms)?;
+    if last.problem.is_some() {
+        // Points with damage and failed starts both advance the due time.
+        due_ms = good_ms.saturating_add(RESTART_GRACE_MS);
+    }
+    (now.wall_ms <= due_ms).then_some(good_ms)
+}
+
+/// The warning for one location.
+fn describe(kind: Kind, name: Option<&str>, last: &LastBackup, now: Now) -> Option<String> {
+    let to_name = name.map_or(String::new(), |name| format!(" to {name}"));
+    let mut parts = Vec::from_iter(last.problem.clone());
+    if last.due_ms.is_some() && last.good_ms.is_none() && last.problem.is_none() {
+        parts.push(format!(
+            "the continuous backup{to_name} has started, but its first copy is not complete yet"
+        ));
+    }
+    let absence = absence(kind, last, now);
+    parts.extend(absence.map(|state| format!("the continuous backup{to_name} {state}")));
+    if parts.is_empty() {
+        return None;
+    }
+    let may_have_ended = absence.is_some() || name.is_some() && last.due_ms.is_none();
+    let retirement = may_have_ended.then(|| {
+        format!(
+            ". If you have ended that backup for good, remove {} from the data directory",
+            kind.file_name()
+        )
+    });
+    Some(parts.join("; ") + &retirement.unwrap_or_default())
 }
 
 /// Describes a continuous backup that should have reported by now.

@@ -18,10 +18,10 @@ use crate::api::units::DURATIONS;
 use crate::backup::continuous::{Job, is_replaced};
 use crate::backup::local::Backup;
 use crate::backup::objects::Location;
+use crate::backup::result::Recorder;
 use crate::backup::space::Reserve;
-use crate::backup::{Console, check_data_directory, check_outside, result, url_scheme};
+use crate::backup::{Console, check_data_directory, check_outside, url_scheme};
 use crate::config::MIN_FREE_BYTES;
-use crate::storage::data_dir::last_backup::{Kind, LastBackup};
 use stores::AccessFlags;
 
 pub(super) const CONSOLE: Console = Console {
@@ -124,32 +124,22 @@ fn store_objects(args: &Args, location: &Location) -> io::Result<()> {
         args.access.into(),
         args.min_free_bytes.map_or(reserve, Reserve),
     );
-    let store = store.inspect_err(|error| record_failure(args, location, error))?;
+    if let Err(error) = &store
+        && !args.follow
+    {
+        // Lets `status` show a nightly backup that lacks its variables.
+        let _ = Recorder::single(&args.dir, location, args.keep)?.record_failure(error);
+    }
     let job = Job {
         root: &args.dir,
         location,
-        store,
+        store: store?,
         keep: args.keep,
         console: CONSOLE,
     };
     match stop {
         Some(stop) => job.follow(args.every, &stop),
         None => job.once(args.allow_damage),
-    }
-}
-
-/// Lets `status` show a nightly backup that lacks its variables.
-fn record_failure(args: &Args, location: &Location, error: &io::Error) {
-    if !args.follow {
-        let problem = Some(format!("the backup to {location} failed: {error}"));
-        let _ = result::record(
-            &args.dir,
-            Kind::Single,
-            LastBackup {
-                problem,
-                ..LastBackup::default()
-            },
-        );
     }
 }
 

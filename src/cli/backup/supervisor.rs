@@ -18,8 +18,9 @@ use super::stop::{self, INTERRUPTED, NOT_STORED, STALL_MAX};
 use super::stores::AccessFlags;
 use crate::backup::continuous::{self, CHECK_TIMEOUT, Prepared};
 use crate::backup::objects::{Location, ObjectStore};
+use crate::backup::result::{self, Recorder};
 use crate::backup::space::Reserve;
-use crate::backup::{Console, activity, check_outside, now_ms, result};
+use crate::backup::{Console, activity, check_outside, now_ms};
 use crate::cli::failure::{Failure, failed};
 use crate::cli::{signals, systemd};
 use crate::storage::data_dir::last_backup::EmptyStart;
@@ -125,8 +126,9 @@ impl BackupFlags {
         let Some(url) = &self.backup else {
             return Ok(None);
         };
+        let recorder = Recorder::continuous(dir, &Location::parse(url)?)?;
         // The backup process warns if it cannot write to the directory.
-        let _ = result::record_start(dir, None);
+        let _ = recorder.record_start(None);
         if let Some(start) = self.empty_start.get() {
             let _ = result::record_empty_start(dir, start);
         }
@@ -147,7 +149,7 @@ impl BackupFlags {
         forward_second_signal(sender.clone())?;
         let supervisor = Supervisor {
             command,
-            dir: dir.to_owned(),
+            recorder,
             sender: sender.clone(),
             events,
         };
@@ -235,7 +237,7 @@ enum Event {
 
 struct Supervisor {
     command: Command,
-    dir: PathBuf,
+    recorder: Recorder,
     sender: Sender<Event>,
     events: Receiver<Event>,
 }
@@ -268,7 +270,7 @@ impl Supervisor {
                 Err(error) => logged(format!("the backup process cannot be started: {error}")),
             };
             // The log has it too.
-            let _ = result::record_start(&self.dir, Some(problem));
+            let _ = self.recorder.record_start(Some(problem));
             if started.elapsed() > RESTART_DELAY_MAX {
                 delay = RESTART_DELAY_MIN;
             }

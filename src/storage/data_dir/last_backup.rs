@@ -1,12 +1,16 @@
 //! The results of the latest backups. A backup writes them, and the broker only reads them.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::fs::{Fs, read_file};
 
-const FILE_BYTES_MAX: usize = 64 << 10;
+const FILE_BYTES_MAX: usize = 1 << 20;
+
+/// A location that nobody has tried for so long is forgotten. This allows for a monthly job.
+const UNTRIED_MAX_MS: i64 = 35 * 86_400_000;
 
 /// The file of an [`EmptyStart`].
 pub(crate) const STARTED_EMPTY: &str = "started-empty";
@@ -43,11 +47,56 @@ pub(crate) struct LastBackup {
     pub(crate) due_ms: Option<i64>,
 }
 
-impl LastBackup {
-    /// The default if there is no readable result.
+/// The latest result of one location.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LocationResult {
+    #[serde(flatten)]
+    pub(crate) last: LastBackup,
+    /// `None` for the result that all runs without `--keep` share.
+    pub(crate) name: Option<String>,
+    pub(crate) tried_ms: i64,
+    /// The last copy that was stored there.
+    pub(crate) copy: Option<String>,
+    /// When the location last lacked its previous copy, and got a new one anyway.
+    pub(crate) missed_ms: Option<i64>,
+}
+
+impl LocationResult {
+    pub(crate) fn is_forgotten(&self, now_ms: i64) -> bool {
+        now_ms.saturating_sub(self.tried_ms) > UNTRIED_MAX_MS
+    }
+}
+
+/// The file of one [`Kind`].
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Results {
+    /// Covers all locations. Releases up to 0.10.0 read and write nothing else.
+    #[serde(flatten)]
+    pub(crate) summary: LastBackup,
+    /// By the hash of the location.
+    #[serde(default)]
+    pub(crate) locations: BTreeMap<String, LocationResult>,
+    /// The hash of the latest `--backup`.
+    pub(crate) broker_location: Option<String>,
+}
+
+impl Results {
+    /// The default if there is no readable file.
     pub(crate) fn read<F: Fs>(fs: &F, root: &Path, kind: Kind) -> Self {
         let bytes = read_file(fs, &root.join(kind.file_name()), FILE_BYTES_MAX);
         serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// The results that are not forgotten, with the names of their locations.
+    pub(crate) fn current(self, now_ms: i64) -> Vec<(Option<String>, LastBackup)> {
+        if self.locations.is_empty() {
+            return vec![(None, self.summary)];
+        }
+        let locations = self.locations.into_values();
+        locations
+            .filter(|location| !location.is_forgotten(now_ms))
+            .map(|location| (location.name, location.last))
+            .collect()
     }
 }
 

@@ -1,10 +1,13 @@
 //! A replaced broker stays down, and no other is stopped.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::files::job;
 use super::memory::{Fate, Memory};
 use super::site::{CONSOLE, NOW, Site, assert_fails, copy_name, last_time};
 use crate::backup::continuous::fence::Fence;
+use crate::backup::continuous::job::Follower;
 use crate::backup::continuous::point::{self, Point};
 use crate::backup::continuous::prepare;
 use crate::backup::continuous::writer::Writer;
@@ -178,4 +181,46 @@ fn restarting_a_replaced_broker_takes_one_download_also_after_pruning() {
         old.store.remove_all("copies/000001");
         old.store.remove_all("copies/000002");
     }
+}
+
+#[test]
+fn a_rehearsal_beside_a_copy_that_followed_a_missing_one_stops_nobody() {
+    let (site, location) = (Site::new(), Location::Path("memory".into()));
+    let job = job(&site, &location);
+    job.once(false).unwrap();
+    site.store.remove_all("");
+    let mut follower = Follower::new(&job, Duration::from_hours(1)).unwrap();
+    follower.round().unwrap();
+    assert!(site.warnings().contains("not mounted"));
+    take_over(&site);
+    site.ask("PUT orders live");
+    follower.round().unwrap();
+    assert!(site.catalog().fork().is_some());
+}
+
+#[test]
+fn a_bucket_that_seemed_empty_and_then_shows_a_successor_gets_no_point() {
+    let (old, location) = (Site::new(), Location::parse("s3://b".as_ref()).unwrap());
+    let job = job(&old, &location);
+    job.once(false).unwrap();
+    let (new, _) = take_over(&old);
+    let history = std::mem::take(&mut old.store.state().objects);
+    let mut follower = Follower::new(&job, Duration::from_hours(1)).unwrap();
+    follower.round().unwrap();
+    follower.writer.wait_for_background();
+    old.store.state().objects = history;
+    old.ask("PUT orders stale");
+    assert_fails(follower.round(), REPLACED);
+    new.assert_restorable();
+}
+
+#[test]
+fn no_new_history_begins_while_the_recorded_copy_exists_unlisted() {
+    let (site, location) = (Site::new(), Location::Path("memory".into()));
+    let job = job(&site, &location);
+    job.once(false).unwrap();
+    site.store.state().requests.clear();
+    site.store.fail("LIST", Fate::Empty);
+    assert_fails(job.once(false), "does not list");
+    assert_eq!(site.store.count_requests("PUT"), 0);
 }

@@ -11,7 +11,7 @@ use crate::backup::continuous::writer::Writer;
 use crate::backup::continuous::{Job, blocks};
 use crate::backup::objects::Location;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::last_backup::{Kind, LastBackup};
+use crate::storage::data_dir::last_backup::{Kind, Results};
 
 #[test]
 fn a_round_sends_only_new_bytes_in_one_upload_and_a_new_copy_shares_blocks() {
@@ -35,7 +35,7 @@ fn an_idle_directory_gets_a_point_each_minute() {
     let mut site = Site::new();
     site.stop();
     let now = crate::backup::now_ms();
-    let mut writer = Writer::open(&site.data, site.store.clone(), CONSOLE, now).unwrap();
+    let mut writer = Writer::open(&site.data, site.store.clone(), CONSOLE, None, now).unwrap();
     writer.round(now).unwrap();
     writer.round(now).unwrap();
     assert_eq!(site.store.count_requests("PUT copies"), 1);
@@ -141,7 +141,7 @@ fn the_recorded_age_is_that_of_the_last_stored_cut() {
     let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
     let mut round = || {
         follower.round().unwrap();
-        LastBackup::read(&DiskFs, &site.data, Kind::Continuous)
+        Results::read(&DiskFs, &site.data, Kind::Continuous).summary
     };
     let good = round();
     assert_eq!(
@@ -225,7 +225,9 @@ fn another_writer_is_reported_within_a_minute_even_between_points() {
     let mut problem_a_minute_later = || {
         now += Duration::from_mins(1);
         follower.check_for_rival(now);
-        LastBackup::read(&DiskFs, &site.data, Kind::Continuous).problem
+        Results::read(&DiskFs, &site.data, Kind::Continuous)
+            .summary
+            .problem
     };
     assert_eq!(problem_a_minute_later(), None);
     let mut other = site.restore(None, None).unwrap();

@@ -6,7 +6,8 @@ use std::io;
 use super::memory::Fate;
 use super::site::{CONSOLE, NOW, Site, assert_fails, last_time};
 use crate::backup::continuous::refuse_outdated;
-use crate::backup::result::record_start;
+use crate::backup::objects::Location;
+use crate::backup::result::Recorder;
 use crate::storage::data_dir::restore::BACKUP_STATE;
 
 fn check(site: &Site) -> io::Result<()> {
@@ -62,7 +63,8 @@ fn a_chosen_point_an_unreachable_store_and_a_second_start_are_not_refused() {
     site.store.recover();
     assert_fails(check(&outdated), "outdated");
     outdated.start();
-    record_start(&outdated.data, None).unwrap();
+    let recorder = Recorder::continuous(&outdated.data, &Location::Path("memory".into()));
+    recorder.unwrap().record_start(None).unwrap();
     check(&outdated).unwrap();
 }
 

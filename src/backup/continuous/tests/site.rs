@@ -180,7 +180,7 @@ impl Site {
     }
 
     pub(super) fn writer(&self) -> io::Result<Writer> {
-        let mut writer = Writer::open(&self.data, self.store.clone(), CONSOLE, NOW)?;
+        let mut writer = Writer::open(&self.data, self.store.clone(), CONSOLE, None, NOW)?;
         writer.is_continuous = true;
         Ok(writer)
     }

@@ -1,0 +1,185 @@
+//! Each location answers for itself: its own result, its last copy, and a mount that comes and goes.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use crate::backup_reports::{backdate, start, status, wait_until};
+use crate::continuous_backup::wait_for_log;
+use crate::harness::Server;
+use crate::setup::{Dir, str, tool};
+
+const MISSED: &str = "emptied, exchanged or not mounted";
+const NO_ROOM: &str = "--min-free-bytes=9000TiB";
+const DAY_MINUTES: i64 = 24 * 60;
+
+/// A writable mount point, for which a symbolic link stands.
+struct Mount(Dir);
+
+impl Mount {
+    fn new() -> Self {
+        let mount = Self(Dir::new());
+        for name in ["share", "below"] {
+            fs::create_dir_all(mount.0.data.join(name)).unwrap();
+        }
+        mount.show("share");
+        mount
+    }
+
+    fn show(&self, name: &str) {
+        let link = self.0.data.join("next");
+        symlink(name, &link).unwrap();
+        fs::rename(link, self.0.data.join("mount")).unwrap();
+    }
+
+    fn store(&self, name: &str) -> PathBuf {
+        self.0.data.join(name).join("shop")
+    }
+
+    /// Returns when the broker has recorded its first copy.
+    fn start(&self, dir: &Dir, name: &str) -> Server {
+        let store = self.store(name);
+        let server = Server::start(
+            &dir.data,
+            &["--backup", str(&store), "--backup-every=100ms"],
+        );
+        wait_for_log(&server, "stored the copy");
+        let log = server.log();
+        let (_, rest) = log.split_once("stored the copy ").unwrap();
+        let copy = rest.split(' ').next().unwrap();
+        let result = dir.data.join("last-backup-continuous");
+        wait_until(&server, &|| {
+            fs::read_to_string(&result).unwrap().contains(copy)
+        });
+        server
+    }
+}
+
+fn back_up(dir: &Dir, target: &Dir, flags: &[&str]) -> i32 {
+    tool(&[&["backup", str(&dir.data), str(&target.data)], flags].concat()).0
+}
+
+#[test]
+fn a_failure_is_shown_until_its_own_location_succeeds_or_is_forgotten() {
+    let (dir, nas, disk) = (Dir::filled(), Dir::new(), Dir::new());
+    let server = Server::start(&dir.data, &[]);
+    let failure = format!("to {} failed", nas.data.display());
+    assert_eq!(back_up(&dir, &nas, &["--keep=2", NO_ROOM]), 1);
+    assert_eq!(back_up(&dir, &disk, &["--keep=2"]), 0);
+    assert_eq!(back_up(&dir, &Dir::new(), &[]), 0);
+    let text = status(&server);
+    assert!(text.contains(&failure), "{text}");
+    assert!(text.contains("remove last-backup from"), "{text}");
+    for (days, is_shown) in [(34, true), (2, false), (-36, true)] {
+        backdate(
+            &dir.data.join("last-backup"),
+            "tried_ms",
+            days * DAY_MINUTES,
+        );
+        assert_eq!(status(&server).contains(&failure), is_shown);
+    }
+    assert_eq!(back_up(&dir, &nas, &["--keep=2"]), 0);
+    assert!(!status(&server).contains(&failure));
+}
+
+#[test]
+fn many_locations_displace_no_failure_and_keep_the_file_small() {
+    let (dir, nas) = (Dir::new(), Dir::new());
+    assert!(Server::start(&dir.data, &[]).stop().success());
+    assert_eq!(back_up(&dir, &nas, &["--keep=1", NO_ROOM]), 1);
+    for _ in 0..17 {
+        assert_eq!(back_up(&dir, &Dir::new(), &["--keep=1"]), 0);
+    }
+    let text = fs::read(dir.data.join("last-backup")).unwrap();
+    let results: serde_json::Value = serde_json::from_slice(&text).unwrap();
+    assert_eq!(results["locations"].as_object().unwrap().len(), 16);
+    assert!(results["problem"].as_str().unwrap().contains("failed"));
+    assert!(results["good_ms"].is_i64());
+}
+
+#[test]
+fn a_changed_backup_flag_retires_the_earlier_location() {
+    let (dir, unmounted, store) = (Dir::filled(), Dir::new(), Dir::new());
+    let server = Server::start(&dir.data, &["--backup", str(&unmounted.data.join("shop"))]);
+    wait_until(&server, &|| status(&server).contains("shop failed"));
+    assert_eq!(server.stop().code(), Some(1));
+    let server = start(&dir, &store, &[]);
+    assert!(!status(&server).contains("shop"));
+    assert!(server.stop().success());
+}
+
+#[test]
+fn a_series_that_lacks_its_last_copy_warns_for_a_day_and_still_succeeds() {
+    let (dir, series) = (Dir::filled(), Dir::new());
+    let server = Server::start(&dir.data, &[]);
+    let is_shown_after_backup = || {
+        assert_eq!(back_up(&dir, &series, &["--keep=1"]), 0);
+        status(&server).contains(MISSED)
+    };
+    assert!(!is_shown_after_backup() && !is_shown_after_backup());
+    fs::remove_dir_all(&series.data).unwrap();
+    assert!(is_shown_after_backup() && is_shown_after_backup());
+    backdate(&dir.data.join("last-backup"), "missed_ms", DAY_MINUTES);
+    assert!(!is_shown_after_backup());
+}
+
+#[test]
+fn each_start_below_the_mount_point_raises_a_warning() {
+    let (dir, mount) = (Dir::filled(), Mount::new());
+    let result = dir.data.join("last-backup-continuous");
+    let warns_at_start = |place: &str| {
+        mount.show(place);
+        let server = mount.start(&dir, "mount");
+        let warns = status(&server).contains(MISSED);
+        assert!(server.stop().success());
+        warns
+    };
+    assert!(!warns_at_start("share"));
+    for _ in 0..2 {
+        assert!(warns_at_start("below"));
+        assert!(warns_at_start("share"));
+        backdate(&result, "missed_ms", DAY_MINUTES);
+        assert!(!warns_at_start("share"));
+    }
+}
+
+#[test]
+fn a_replaced_broker_that_boots_before_its_share_is_fenced_and_forks_nothing() {
+    for earlier_boots in 0..2 {
+        let (old, new, mount) = (Dir::filled(), Dir::new(), Mount::new());
+        assert!(mount.start(&old, "mount").stop().success());
+        assert!(mount.start(&new, "share").stop().success());
+        mount.show("below");
+        for _ in 0..earlier_boots {
+            assert!(mount.start(&old, "mount").stop().success());
+        }
+        let server = mount.start(&old, "mount");
+        mount.show("share");
+        wait_for_log(&server, "has been replaced");
+        assert_eq!(server.wait().code(), Some(1));
+        let (code, out, err) = tool(&["verify", str(&mount.store("share"))]);
+        assert_eq!(code, 0, "{out}{err}");
+
+        mount.show("below");
+        let (code, _, err) = tool(&["backup", str(&old.data), str(&mount.store("mount"))]);
+        assert!(code == 1 && err.contains("has been replaced"), "{err}");
+    }
+}
+
+#[test]
+fn a_rightful_broker_that_boots_before_its_share_continues_there() {
+    let (dir, restored, mount) = (Dir::new(), Dir::new(), Mount::new());
+    let server = mount.start(&dir, "mount");
+    server.client().ask("PUT orders first");
+    assert!(server.stop().success());
+    mount.show("below");
+    let server = mount.start(&dir, "mount");
+    server.client().ask("PUT orders second");
+    mount.show("share");
+    wait_for_log(&server, "stored the copy 000002");
+    assert!(server.stop().success());
+    let server = mount.start(&restored, "share");
+    let values = server.client().list("READ orders 0 as=value").1;
+    assert_eq!(values, ["first", "second"]);
+    assert!(server.stop().success());
+}
