@@ -116,7 +116,19 @@ impl Tracker {
 
     /// Whether some uploads are in no point yet.
     pub(super) fn has_uploads(&self) -> bool {
-        self.compaction.is_some() || !self.uploaded.is_empty()
+        self.is_uploading() || !self.uploaded.is_empty()
+    }
+
+    /// Whether the background has uploads that [`Self::extents`] lacks.
+    pub(super) fn is_uploading(&self) -> bool {
+        self.compaction.is_some()
+    }
+
+    /// Gives up the uploads of files that were deleted before a point named them.
+    pub(super) fn forget_deleted_files(&mut self) {
+        self.uploaded.retain(|path, entry| {
+            version_at(&self.root.join(path)).is_some_and(|(inode, ..)| inode == entry.inode)
+        });
     }
 
     /// The extents that the next point may name without uploading them.

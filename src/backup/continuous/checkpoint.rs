@@ -125,6 +125,10 @@ impl Checkpoints {
         Ok(manifest)
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
     /// No later checkpoint may follow in this copy, because the running one may still arrive.
     pub(super) fn cancel(&mut self) {
         self.running = None;

@@ -52,14 +52,15 @@ impl<'a> Listed<'a> {
 /// The old blocks that have not been spared yet.
 pub(super) struct Unused<'a> {
     store: &'a dyn ObjectStore,
-    /// A day before the newest copy. A younger block may belong to a point that is still to come.
+    /// A younger block may belong to a point that is still to come.
     pub(super) cutoff: i64,
     blocks: Mutex<PrefixSet>,
 }
 
 impl<'a> Unused<'a> {
-    pub(super) fn list(store: &'a dyn ObjectStore, newest: &Listed<'_>) -> io::Result<Self> {
-        let cutoff = newest.points.stored_at - DAY_SECONDS;
+    /// Lists the blocks that were a day old at `time`, in seconds by the store's clock.
+    pub(super) fn list(store: &'a dyn ObjectStore, time: i64) -> io::Result<Self> {
+        let cutoff = time - DAY_SECONDS;
         let blocks = PrefixSet::list(store, &|object| object.stored_at < cutoff)?;
         Ok(Self {
             store,

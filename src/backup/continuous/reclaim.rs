@@ -120,7 +120,8 @@ impl Search {
             return Err(io::Error::other("the store has no copy yet"));
         };
         self.check_newest(newest)?;
-        let unused = Unused::list(store, newest)?;
+        // A failed upload is newer than the newest copy, and leaves no room for another.
+        let unused = Unused::list(store, store.time().max(newest.points.stored_at))?;
         unused.spare(self.needed)?;
         let mut room = Room {
             garbage: Vec::new(),

@@ -141,7 +141,7 @@ impl Inspection {
             self.check_directory(!expired.is_empty(), kept.first().unwrap_or(newest).copy)?;
         }
         self.warn_of_longer_period(keep, kept);
-        let unused = Unused::list(&*self.store, newest)?;
+        let unused = Unused::list(&*self.store, newest.points.stored_at)?;
         unused.spare(self.needed.clone())?;
         if !expired.is_empty() || !unused.is_empty() {
             unused.spare_copies(kept)?;

@@ -1,6 +1,6 @@
 //! Uploads blocks. Those of a point go first, and background work uses the rest of the link.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -40,13 +40,21 @@ impl Priority<'_> {
     }
 }
 
+/// The uploads for this copy and the previous one. Pruning spares them, because it may have chosen
+/// a block before the same content was uploaded again.
+#[derive(Default)]
+struct Protected {
+    /// The number of each block's latest upload, by the prefix of its hash.
+    uploads: HashMap<u64, u64>,
+    next_number: u64,
+    first_of_copy: u64,
+}
+
 pub(super) struct Uploader {
     pub(super) store: Arc<dyn ObjectStore>,
     /// Blocks that the next point need not upload, such as those of a failed attempt.
     present: Mutex<HashSet<Sha256>>,
-    /// The hash prefixes of the uploads for this copy and the previous one. Pruning spares them,
-    /// because it may have chosen a block before the same content was uploaded again.
-    protected: Mutex<(HashSet<u64>, HashSet<u64>)>,
+    protected: Mutex<Protected>,
     is_storing_point: AtomicBool,
     /// The size of a background batch. The lock is held while one is in flight.
     batch_bytes: Mutex<u64>,
@@ -73,8 +81,33 @@ impl Uploader {
 
     /// Ends the protection of the uploads for the last copy but one.
     pub(super) fn begin_copy(&self) {
-        let (current, previous) = &mut *lock(&self.protected);
-        *previous = std::mem::take(current);
+        let mut protected = lock(&self.protected);
+        let first = protected.first_of_copy;
+        protected.uploads.retain(|_, number| *number >= first);
+        protected.first_of_copy = protected.next_number;
+    }
+
+    /// The number that the next upload gets. One that the store does not need counts too.
+    pub(super) fn next_number(&self) -> u64 {
+        lock(&self.protected).next_number
+    }
+
+    /// Ends the protection of blocks that were unused before the upload with this number, unless
+    /// they have been uploaded since.
+    pub(super) fn release(&self, unused: &[Sha256], number: u64) {
+        let uploads = &mut lock(&self.protected).uploads;
+        for prefix in unused.iter().map(|hash| hash.prefix()) {
+            if uploads.get(&prefix).is_some_and(|&latest| latest < number) {
+                uploads.remove(&prefix);
+            }
+        }
+    }
+
+    fn protect(&self, hash: Sha256) {
+        let mut protected = lock(&self.protected);
+        let number = protected.next_number;
+        protected.uploads.insert(hash.prefix(), number);
+        protected.next_number += 1;
     }
 
     pub(super) fn has(&self, block: Block) -> bool {
@@ -84,7 +117,7 @@ impl Uploader {
     pub(super) fn put(&self, content: impl AsRef<[u8]>) -> io::Result<Block> {
         activity::note();
         let block = Block::of(content.as_ref());
-        lock(&self.protected).0.insert(block.hash.prefix());
+        self.protect(block.hash);
         if !self.has(block) {
             let object = zstd::bulk::compress(content.as_ref(), ZSTD_LEVEL)?;
             drop(content);
@@ -97,9 +130,7 @@ impl Uploader {
     /// Deletes the blocks that are not protected. No upload begins meanwhile.
     pub(super) fn delete(&self, mut hashes: Vec<Sha256>) -> io::Result<()> {
         let protected = lock(&self.protected);
-        let (current, previous) = &*protected;
-        hashes
-            .retain(|hash| !current.contains(&hash.prefix()) && !previous.contains(&hash.prefix()));
+        hashes.retain(|hash| !protected.uploads.contains_key(&hash.prefix()));
         parallel::map(&hashes, REQUESTS, |hash| {
             // A request that fails may still have its effect.
             lock(&self.present).remove(hash);

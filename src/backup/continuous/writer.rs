@@ -51,6 +51,8 @@ struct OpenCopy {
     garbage: Vec<Sha256>,
     /// Its results end with this copy, as does the protection of reused blocks soon afterwards.
     reclaimer: Reclaimer,
+    /// The latest search knows whether this writer needs the uploads with lower numbers.
+    searched_uploads: u64,
 }
 
 impl OpenCopy {
@@ -71,6 +73,7 @@ impl OpenCopy {
             is_pruned: false,
             garbage: Vec::new(),
             reclaimer: Reclaimer::default(),
+            searched_uploads: 0,
         }
     }
 }
@@ -598,6 +601,11 @@ impl Writer {
         let Ok(identity) = Identity::read(&self.root) else {
             return;
         };
+        self.tracker.forget_deleted_files();
+        // Only a background task knows what it needs.
+        if !self.tracker.is_uploading() && !copy.checkpoints.is_running() {
+            copy.searched_uploads = self.uploader.next_number();
+        }
         // This includes the pending point.
         let mut needed = copy.checkpoints.needed.clone();
         self.tracker.extents().for_each(|extent| needed.add(extent));
@@ -616,6 +624,7 @@ impl Writer {
         let Some(garbage) = found.filter(|garbage| !garbage.is_empty()) else {
             return false;
         };
+        self.uploader.release(&garbage, self.copy.searched_uploads);
         // This may replace what pruning has found.
         (self.copy.garbage, self.copy.is_pruned) = (garbage, false);
         true

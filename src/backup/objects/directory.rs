@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::store::{OBJECT_BYTES_MAX, Object, ObjectStore};
 use crate::auth::shell_word;
-use crate::backup::activity;
 use crate::backup::files::{at, if_found};
 use crate::backup::space::Reserve;
+use crate::backup::{activity, now_ms};
 use crate::entropy;
 use crate::fs::Fs;
 use crate::fs::disk::DiskFs;
@@ -55,6 +55,10 @@ impl Directory {
 impl ObjectStore for Directory {
     fn arguments(&self) -> String {
         shell_word(self.root.as_os_str().as_encoded_bytes()).into_owned()
+    }
+
+    fn time(&self) -> i64 {
+        now_ms() / 1000
     }
 
     fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use time::format_description::well_known::{Rfc2822, Rfc3339};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy, SendBody};
 use url::{Host, Url};
@@ -212,10 +212,12 @@ impl Client {
             let limited = response.body_mut().with_config().limit(OBJECT_BYTES_MAX);
             Transfer::new(limited.reader()).read_to_end(&mut body)?;
             activity::note();
-            let region = response.headers().get("x-amz-bucket-region");
+            let header = |name| response.headers().get(name)?.to_str().ok();
+            let date = header("date").and_then(|date| OffsetDateTime::parse(date, &Rfc2822).ok());
             Ok(Response {
                 status: response.status().as_u16(),
-                region: region.and_then(|region| region.to_str().ok()).map(one_line),
+                region: header("x-amz-bucket-region").map(one_line),
+                time: date.map(OffsetDateTime::unix_timestamp),
                 body,
             })
         };
@@ -297,6 +299,8 @@ pub(super) struct Response {
     pub(super) status: u16,
     /// The bucket's region, if the store names it.
     pub(super) region: Option<String>,
+    /// The header `Date`, in seconds since 1970.
+    pub(super) time: Option<i64>,
     pub(super) body: Vec<u8>,
 }
 

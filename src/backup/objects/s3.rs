@@ -1,6 +1,7 @@
 //! Amazon S3 and compatible stores. Only PUT, GET, DELETE and listings are used, none of them conditional.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -42,6 +43,8 @@ pub(super) struct S3 {
     warn_of_outage: OnceLock<fn(&str)>,
     /// Shared, so that parallel requests warn once and give up together.
     outage_start: Mutex<Option<Instant>>,
+    /// See [`ObjectStore::time`].
+    time: AtomicI64,
 }
 
 impl S3 {
@@ -81,6 +84,7 @@ impl S3 {
             outage_max: OUTAGE_MAX,
             warn_of_outage: OnceLock::new(),
             outage_start: Mutex::default(),
+            time: AtomicI64::new(0),
         })
     }
 
@@ -164,6 +168,9 @@ impl S3 {
     /// The body of a successful response. `action` is the name of the permission that the request needs.
     fn accept(&self, action: &str, key: &str, response: Response) -> io::Result<Vec<u8>> {
         if response.is_success() {
+            // An error may come from a proxy with another clock.
+            self.time
+                .store(response.time.unwrap_or(0), Ordering::Relaxed);
             return Ok(response.body);
         }
         let region = response.region.as_deref().or(response.element("Region"));
@@ -283,6 +290,10 @@ impl ObjectStore for S3 {
             arguments.push_str(" --instance-role");
         }
         arguments
+    }
+
+    fn time(&self) -> i64 {
+        self.time.load(Ordering::Relaxed)
     }
 
     fn wait_during_outages(&self, warn: fn(&str)) {

@@ -26,6 +26,10 @@ pub(crate) trait ObjectStore: Send + Sync {
         visit: &mut dyn FnMut(Object),
     ) -> io::Result<Vec<String>>;
 
+    /// A time that has passed by the store's clock, in seconds since 1970. It is that of the latest
+    /// response, or 0 if the store does not tell.
+    fn time(&self) -> i64;
+
     /// The location, quoted for a shell, and the flags that a command needs to reach it.
     fn arguments(&self) -> String;
 

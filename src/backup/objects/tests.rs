@@ -22,6 +22,8 @@ const KEYS: [(&str, &str); 2] = [
     ("AWS_SECRET_ACCESS_KEY", "dummy-secret\n"),
 ];
 
+const DATE: &str = "Fri, 02 Jan 1970 00:00:05 GMT";
+
 struct Mock {
     url: String,
     requests: Receiver<String>,
@@ -50,7 +52,7 @@ impl Mock {
                 let _ = sender.send(request);
                 if status > 0 {
                     let headers = format!(
-                        "connection: close\r\nlocation: /moved\r\ncontent-length: {}",
+                        "connection: close\r\nlocation: /moved\r\ndate: {DATE}\r\ncontent-length: {}",
                         body.len()
                     );
                     let response = format!("HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}");
@@ -190,6 +192,15 @@ fn an_error_has_the_stores_own_words_and_no_advice_that_they_do_not_support() {
         assert!(error.to_string().ends_with(&end), "{error}");
         assert_eq!(error.kind(), kind, "{error}");
     }
+}
+
+#[test]
+fn the_time_of_the_store_is_the_date_of_its_latest_success() {
+    let store = Mock::start(&[(403, ""), (200, "")]).with_keys();
+    store.get("a").unwrap_err();
+    assert_eq!(store.time(), 0);
+    store.get("a").unwrap();
+    assert_eq!(store.time(), 86_405);
 }
 
 #[test]

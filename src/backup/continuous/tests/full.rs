@@ -199,3 +199,84 @@ fn a_fork_that_the_operator_has_ended_no_longer_keeps_a_store_full() {
     assert!(site.store.count_requests("DELETE blocks") > 0);
     site.assert_restorable();
 }
+
+/// A writer whose upload of the topic `backfill` has failed after three blocks.
+fn with_failed_upload() -> (Site, Writer) {
+    let site = Site::new();
+    let mut writer = site.back_up();
+    site.put("backfill", 200_000);
+    let mut room = 3;
+    site.store.on_request(move |line| {
+        room -= i32::from(line.starts_with("PUT"));
+        if room < 0 && line.starts_with("PUT") {
+            Fate::Full
+        } else {
+            Fate::Done
+        }
+    });
+    assert_fails(writer.round(NOW), "full");
+    (site, writer)
+}
+
+#[test]
+fn the_blocks_of_an_abandoned_upload_go_after_a_day_with_or_without_a_restart() {
+    for (days, is_restarted, deleted) in [(1, false, 0), (2, false, 3), (2, true, 3)] {
+        let (site, mut writer) = with_failed_upload();
+        site.ask("DELETE backfill");
+        site.store.pass_days(days);
+        if is_restarted {
+            writer = site.writer().unwrap();
+        }
+        reclaim(&mut writer);
+        assert_eq!(site.store.count_requests("DELETE blocks"), deleted);
+        site.store.recover();
+        writer.round(NOW).unwrap();
+        site.assert_restorable();
+    }
+}
+
+#[test]
+fn blocks_that_a_point_reuses_during_the_search_stay() {
+    let (site, mut writer) = with_failed_upload();
+    site.store.pass_days(2);
+    site.store.state().requests.clear();
+    writer.start_reclaiming();
+    // The third listing follows the decision that the blocks are unused.
+    wait_until(|| site.store.count_requests("LIST blocks") == 3);
+    site.store.recover();
+    writer.round(NOW).unwrap();
+    assert!(writer.collect_reclaimed(true));
+    while writer.sweep() {}
+    assert_eq!(site.store.count_requests("DELETE"), 0);
+    site.assert_restorable();
+}
+
+#[test]
+fn a_file_that_was_uploaded_for_no_point_keeps_its_blocks_until_it_is_deleted() {
+    for is_deleted in [false, true] {
+        let site = Site::new();
+        let mut writer = site.back_up();
+        let (notes, other) = (site.data.join("notes"), site.data.join("other"));
+        fs::write(&notes, "text ".repeat(20_000)).unwrap();
+        // A truncated file repeats the cut, and this directory fails the next one.
+        let partial = site.data.join("restore.partial");
+        fs::write(&other, "more ".repeat(200_000)).unwrap();
+        let mark = partial.clone();
+        site.store.on_request(move |line| {
+            if line.starts_with("PUT blocks") && fs::create_dir(&mark).is_ok() {
+                fs::write(&other, "").unwrap();
+            }
+            Fate::Done
+        });
+        assert_fails(writer.round(NOW), "is being restored");
+        site.store.recover();
+        fs::remove_dir(partial).unwrap();
+        if is_deleted {
+            fs::remove_file(&notes).unwrap();
+        }
+        site.store.pass_days(2);
+        reclaim(&mut writer);
+        let start = Block::of(&"text ".repeat(20_000).as_bytes()[..16 << 10]);
+        assert_eq!(start.read(&*site.store).is_err(), is_deleted);
+    }
+}

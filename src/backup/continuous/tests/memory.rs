@@ -133,6 +133,10 @@ impl ObjectStore for Memory {
         "memory".to_owned()
     }
 
+    fn time(&self) -> i64 {
+        self.state().seconds
+    }
+
     fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {
         let gate = self
             .state()
