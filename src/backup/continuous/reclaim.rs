@@ -82,15 +82,17 @@ impl Room {
     fn advice(&self) -> String {
         let newest = &self.newest_copy;
         let folders = match self.older_copies.as_slice() {
-            [] => return format!("Keep copies/{newest}/, which is the only copy"),
+            [] => {
+                return format!("Even if the store is full, keep copies/{newest}/, the only copy");
+            }
             [only] => format!("the folder copies/{only}/"),
             [first, .., last] => {
                 format!("the folders from copies/{first}/ to copies/{last}/, oldest first")
             }
         };
         format!(
-            "If you can give up earlier points, you may delete {folders}; the backup then deletes \
-             the unused blocks. Keep copies/{newest}/ and blocks/"
+            "If the store is full and you can give up earlier points, you may delete {folders}; \
+             the backup then deletes the unused blocks. Keep copies/{newest}/ and blocks/"
         )
     }
 }

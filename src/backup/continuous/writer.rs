@@ -630,7 +630,7 @@ impl Writer {
         true
     }
 
-    /// What an operator can do about the error of a round, if that says that the store is full.
+    /// What an operator can do about the error of a round, if the store may be full.
     pub(super) fn advice_for(&self, error: &io::Error) -> Option<&str> {
         let is_full = matches!(
             error.kind(),

@@ -240,7 +240,6 @@ fn is_full(response: &Response) -> bool {
 
 fn error_kind(response: &Response) -> io::ErrorKind {
     match (response.status, response.element("Code")) {
-        _ if is_full(response) => io::ErrorKind::StorageFull,
         (_, Some("InvalidObjectState")) => io::ErrorKind::InvalidData,
         (_, Some("NoSuchBucket")) => io::ErrorKind::Other,
         (401 | 403 | 404, _) | (_, Some("ExpiredToken" | "InvalidToken")) => {
@@ -318,7 +317,10 @@ impl ObjectStore for S3 {
         if is_refused && matches!(self.get(key), Ok(Some(found)) if found == content) {
             return Ok(());
         }
-        self.accept("PutObject", &path, sent?).map(drop)
+        // For a full quota, SeaweedFS responds with 500 and Garage with 403.
+        let refused = |error| io::Error::new(io::ErrorKind::StorageFull, error);
+        let accepted = self.accept("PutObject", &path, sent?);
+        accepted.map(drop).map_err(refused)
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {

@@ -7,7 +7,8 @@ pub(super) const OBJECT_BYTES_MAX: u64 = 256 << 20;
 
 /// Keys are paths below the backup's prefix. An object appears whole or not at all.
 pub(crate) trait ObjectStore: Send + Sync {
-    /// Returns when the object is durable. After an error, it may still appear.
+    /// Returns when the object is durable. After an error, it may still appear. The kinds
+    /// `StorageFull` and `QuotaExceeded` mean that the store may be full.
     fn put(&self, key: &str, content: &[u8]) -> io::Result<()>;
 
     /// `None` only if the store confirms that there is no such object. For an archived one, the

@@ -156,32 +156,18 @@ fn a_refused_overwrite_succeeds_only_if_the_object_has_the_same_bytes() {
 
 #[test]
 fn an_error_has_the_stores_own_words_and_no_advice_that_they_do_not_support() {
-    use io::ErrorKind::{Other, PermissionDenied, StorageFull};
     const FULL: &str = "; make room in the store, or raise its quota";
-    for (status, code, message, kind, advice) in [
-        (
-            400,
-            "XMinioAdminBucketQuotaExceeded",
-            "Full",
-            StorageFull,
-            FULL,
-        ),
-        (403, "QuotaExceeded", "Full", StorageFull, FULL),
-        (
-            403,
-            "AccessDenied",
-            "storage cap exceeded",
-            StorageFull,
-            FULL,
-        ),
-        (507, "XMinioStorageFull", "Full", StorageFull, FULL),
-        (400, "Novel", "Its own words", Other, ""),
-        (403, "Novel", "Its own words", PermissionDenied, ""),
+    for (status, code, message, advice) in [
+        (400, "XMinioAdminBucketQuotaExceeded", "Full", FULL),
+        (403, "QuotaExceeded", "Full", FULL),
+        (403, "AccessDenied", "storage cap exceeded", FULL),
+        (507, "XMinioStorageFull", "Full", FULL),
+        (400, "Novel", "Its own words", ""),
+        (403, "Novel", "Its own words", ""),
         (
             404,
             "NoSuchBucket",
             "Gone",
-            Other,
             "; create the bucket, or correct its name",
         ),
     ] {
@@ -190,7 +176,15 @@ fn an_error_has_the_stores_own_words_and_no_advice_that_they_do_not_support() {
         let error = mock.with_keys().put("a", b"").unwrap_err();
         let end = format!("HTTP {status} {code} ({message}){advice}");
         assert!(error.to_string().ends_with(&end), "{error}");
-        assert_eq!(error.kind(), kind, "{error}");
+    }
+}
+
+#[test]
+fn any_refused_upload_may_mean_a_full_store_but_a_lost_connection_does_not() {
+    for (status, may_be_full) in [(500, true), (403, true), (507, true), (0, false)] {
+        let mock = Mock::start(&[(status, ""); 12]);
+        let kind = mock.with_keys().put("a", b"").unwrap_err().kind();
+        assert_eq!(kind == io::ErrorKind::StorageFull, may_be_full, "{status}");
     }
 }
 
