@@ -12,6 +12,7 @@ use super::damage;
 use super::followed::location_name;
 use super::snapshot::{Limit, Selection, Snapshot};
 use super::stage::Stage;
+use crate::backup::objects::store::may_be_missing;
 use crate::backup::objects::{Location, ObjectStore};
 use crate::backup::partial::Partial;
 use crate::backup::restore::Restore;
@@ -207,7 +208,7 @@ impl<'a> Position<'a> {
                 let next = match copy.point(store, self.snapshot.header.number + 1) {
                     // Some stores deny the download of a missing object. If the key has lost its
                     // permission, the next reading of the catalog fails.
-                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
+                    Err(error) if may_be_missing(&error) => None,
                     next => if_usable(next)?,
                 };
                 let Some((point, link)) = next else {

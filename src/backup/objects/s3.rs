@@ -242,7 +242,8 @@ fn error_kind(response: &Response) -> io::ErrorKind {
     match (response.status, response.element("Code")) {
         (_, Some("InvalidObjectState")) => io::ErrorKind::InvalidData,
         (_, Some("NoSuchBucket")) => io::ErrorKind::Other,
-        (401 | 403 | 404, _) | (_, Some("ExpiredToken" | "InvalidToken")) => {
+        (404, _) => io::ErrorKind::NotFound,
+        (401 | 403, _) | (_, Some("ExpiredToken" | "InvalidToken")) => {
             io::ErrorKind::PermissionDenied
         }
         _ => io::ErrorKind::Other,

@@ -12,7 +12,7 @@ pub(crate) trait ObjectStore: Send + Sync {
     fn put(&self, key: &str, content: &[u8]) -> io::Result<()>;
 
     /// `None` only if the store confirms that there is no such object. For an archived one, the
-    /// error is of the kind `InvalidData`. `PermissionDenied` may also stand for a missing one.
+    /// error is of the kind `InvalidData`. See also [`may_be_missing`].
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
 
     /// Also succeeds if the object is missing.
@@ -63,8 +63,7 @@ pub(crate) trait ObjectStore: Send + Sync {
         match self.get(key) {
             Ok(found) => Ok(found.is_some_and(|found| !content.starts_with(&found))),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(true),
-            // S3 may hide that an object is missing if a policy limits listings to a prefix.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            Err(error) if may_be_missing(&error) => {
                 let (folder, name) = key.rsplit_once('/').unwrap_or_default();
                 let before = name.strip_suffix(|_: char| true).unwrap_or_default();
                 let listed = self.list_after(folder, before)?;
@@ -79,6 +78,13 @@ pub(crate) trait ObjectStore: Send + Sync {
 
     /// Makes all later requests retry for minutes instead of seconds, and report that to `warn`.
     fn wait_during_outages(&self, _warn: fn(&str)) {}
+}
+
+/// Whether a failed GET may stand for a missing object. S3 denies it if a policy limits listings
+/// to a prefix, and a 404 without S3's code can come from the store or from a proxy.
+pub(crate) fn may_be_missing(error: &io::Error) -> bool {
+    use io::ErrorKind::{NotFound, PermissionDenied};
+    matches!(error.kind(), PermissionDenied | NotFound)
 }
 
 /// Names are relative to the listed folder.

@@ -198,6 +198,16 @@ fn the_time_of_the_store_is_the_date_of_its_latest_success() {
 }
 
 #[test]
+fn a_bare_404_is_no_refused_permission_and_a_listing_decides_whether_the_object_is_missing() {
+    let empty = "<ListBucketResult></ListBucketResult>";
+    let store = Mock::start(&[(404, "<html>"), (200, empty)]).with_keys();
+    assert!(!store.has("blocks/a").unwrap());
+    let proxy = Mock::start(&[(404, "<html>"); 2]).with_keys();
+    let kind = proxy.has("blocks/a").unwrap_err().kind();
+    assert_eq!(kind, io::ErrorKind::NotFound);
+}
+
+#[test]
 fn a_listing_has_all_pages_or_fails() {
     let page = |rest: &str| {
         let object =
