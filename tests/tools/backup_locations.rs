@@ -1,16 +1,19 @@
 //! Each location answers for itself: its own result, its last copy, and a mount that comes and goes.
 
 use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::backup_reports::{backdate, start, status, wait_until};
 use crate::continuous_backup::wait_for_log;
-use crate::harness::Server;
+use crate::harness::{BINARY, Server};
 use crate::setup::{Dir, str, tool};
 
 const MISSED: &str = "emptied, exchanged or not mounted";
 const NO_ROOM: &str = "--min-free-bytes=9000TiB";
+const NOBODY: u32 = 65534;
 const DAY_MINUTES: i64 = 24 * 60;
 
 /// A writable mount point, for which a symbolic link stands.
@@ -182,4 +185,65 @@ fn a_rightful_broker_that_boots_before_its_share_continues_there() {
     let values = server.client().list("READ orders 0 as=value").1;
     assert_eq!(values, ["first", "second"]);
     assert!(server.stop().success());
+}
+
+/// The owners of everything in a directory.
+fn owners(dir: &Path) -> Vec<u32> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let metadata = entry.metadata().unwrap();
+        found.push(metadata.uid());
+        if metadata.is_dir() {
+            found.extend(owners(&entry.path()));
+        }
+    }
+    found
+}
+
+/// A store without copies that belongs to another user. `None` unless the test runs as root.
+fn store_of_nobody() -> Option<Dir> {
+    let store = Dir::new();
+    for name in ["", "blocks", "checkpoints"] {
+        fs::create_dir(store.data.join(name)).unwrap();
+        chown(store.data.join(name), Some(NOBODY), Some(NOBODY)).ok()?;
+    }
+    Some(store)
+}
+
+#[test]
+fn root_gives_new_objects_to_the_owner_of_the_store_but_follows_no_link() {
+    let (dir, outside) = (Dir::filled(), Dir::new());
+    let Some((plain, linked)) = store_of_nobody().zip(store_of_nobody()) else {
+        return;
+    };
+    assert_eq!(back_up(&dir, &plain, &[]), 0);
+    let found = owners(&plain.data);
+    assert!(found.len() > 5 && found.iter().all(|&owner| owner == NOBODY));
+
+    fs::create_dir(&outside.data).unwrap();
+    symlink(&outside.data, linked.data.join("copies")).unwrap();
+    assert_eq!(back_up(&dir, &linked, &[]), 0);
+    assert_eq!(owners(&outside.data), [0, 0]);
+}
+
+#[test]
+fn a_folder_of_another_owner_is_named_with_the_remedy() {
+    let Some(store) = store_of_nobody() else {
+        return;
+    };
+    let (parent, copies) = (store.data.parent().unwrap(), store.data.join("copies"));
+    fs::create_dir(&copies).unwrap();
+    for (path, mode) in [(parent, 0o755), (&copies, 0o700)] {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    // The other user may have no access to the build directory's parents.
+    let binary = parent.join("mini-broker");
+    let status_of_cp = Command::new("cp").arg(BINARY).arg(&binary).status();
+    assert!(status_of_cp.unwrap().success());
+    let mut command = Command::new(binary);
+    command.args(["verify", str(&store.data)]).uid(NOBODY);
+    let output = command.output().unwrap();
+    let err = String::from_utf8_lossy(&output.stderr);
+    let words = format!("{} belongs to user 0", copies.display());
+    assert!(err.contains(&words) && err.contains("chown"), "{err}");
 }
