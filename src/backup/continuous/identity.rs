@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::point::Header;
+use super::format::point::Header;
 use crate::backup::cut::cluster_id;
 use crate::backup::files::{at, set_attributes};
 use crate::backup::objects::Location;
@@ -22,40 +22,40 @@ const STATE_BYTES: usize = 255;
 
 /// What backups note in the data directory. It is part of no copy.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct State {
+pub(crate) struct State {
     /// Raised durably before each point with changes. It survives a power cut, but an old snapshot has a lower one.
-    pub(super) sequence: u64,
+    pub(crate) sequence: u64,
     /// The directory id of the newest copy at the time of the restore. After `--at`, that need not be an ancestor.
-    pub(super) replaces: Option<String>,
+    pub(crate) replaces: Option<String>,
     /// The restore knowingly replaced the points up to this sequence.
     #[serde(default)]
-    pub(super) replaced_sequence: u64,
+    pub(crate) replaced_sequence: u64,
     /// The copy and number of the restored point.
-    pub(super) restored: Option<(String, u64)>,
+    pub(crate) restored: Option<(String, u64)>,
     /// Set by `--without-store`. The store may be damaged, or have later points.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_restored_without_store: bool,
+    pub(crate) is_restored_without_store: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) replaced_by: Vec<Replacement>,
+    pub(crate) replaced_by: Vec<Replacement>,
 }
 
 /// A copy of a directory that has taken over from this one.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Replacement {
+pub(crate) struct Replacement {
     /// From [`Location::hash`].
-    pub(super) location: String,
-    pub(super) copy: String,
+    pub(crate) location: String,
+    pub(crate) copy: String,
     /// The copy of this directory that the takeover continued.
-    pub(super) continued: Option<String>,
+    pub(crate) continued: Option<String>,
 }
 
 impl State {
-    pub(super) fn read(root: &Path) -> Self {
+    pub(crate) fn read(root: &Path) -> Self {
         let json = fs::read(root.join(BACKUP_STATE)).unwrap_or_default();
         serde_json::from_slice(&json).unwrap_or_default()
     }
 
-    pub(super) fn update(root: &Path, change: &dyn Fn(&mut Self)) -> io::Result<Self> {
+    pub(crate) fn update(root: &Path, change: &dyn Fn(&mut Self)) -> io::Result<Self> {
         let file = open_or_create(root, BACKUP_STATE)?;
         // Not every file system has locks.
         let _ = file.lock();
@@ -97,13 +97,13 @@ fn lock_name(location: &Location) -> io::Result<String> {
 
 /// Whether a release up to 0.10.0 has stored a point there. It recorded no copy, but gave the lock
 /// file a length.
-pub(super) fn has_old_backup(root: &Path, location: &Location) -> bool {
+pub(crate) fn has_old_backup(root: &Path, location: &Location) -> bool {
     let lock = lock_name(location).and_then(|name| root.join(name).metadata());
     lock.is_ok_and(|lock| lock.len() > 0)
 }
 
 /// Excludes a second backup to the same place, which would look like a fork. With read access only, there may be no lock.
-pub(super) fn lock(root: &Path, location: &Location) -> io::Result<Option<File>> {
+pub(crate) fn lock(root: &Path, location: &Location) -> io::Result<Option<File>> {
     let name = lock_name(location)?;
     let file = open_or_create(root, &name)
         .or_else(|_| File::open(root.join(&name)))
@@ -119,20 +119,20 @@ pub(super) fn lock(root: &Path, location: &Location) -> io::Result<Option<File>>
 
 /// The default is that of a directory on which no broker has started.
 #[derive(Debug, Default)]
-pub(super) struct Identity {
-    pub(super) id: String,
+pub(crate) struct Identity {
+    pub(crate) id: String,
     /// The other directories whose copies this one may continue.
     predecessors: Vec<String>,
     /// A copy still has the id of its original until the first start.
-    pub(super) is_marked: bool,
-    pub(super) leader_epoch: i32,
-    pub(super) sequence: u64,
+    pub(crate) is_marked: bool,
+    pub(crate) leader_epoch: i32,
+    pub(crate) sequence: u64,
     replaced_sequence: u64,
-    pub(super) restored: Option<(String, u64)>,
+    pub(crate) restored: Option<(String, u64)>,
 }
 
 impl Identity {
-    pub(super) fn read(root: &Path) -> io::Result<Self> {
+    pub(crate) fn read(root: &Path) -> io::Result<Self> {
         // Read first: a starting broker stores its new id before it removes the mark.
         let is_marked = root.join(BACKUP_MARK).exists();
         let state = State::read(root);
@@ -157,16 +157,16 @@ impl Identity {
         })
     }
 
-    pub(super) fn wrote(&self, point: &Header) -> bool {
+    pub(crate) fn wrote(&self, point: &Header) -> bool {
         point.directory_id == self.id && !self.is_marked
     }
 
-    pub(super) fn may_continue(&self, point: &Header) -> bool {
+    pub(crate) fn may_continue(&self, point: &Header) -> bool {
         point.directory_id == self.id || self.predecessors.contains(&point.directory_id)
     }
 
     /// Whether continuing the point would bury changes that this directory lacks.
-    pub(super) fn is_older_than(&self, point: &Header) -> bool {
+    pub(crate) fn is_older_than(&self, point: &Header) -> bool {
         if self.wrote(point) {
             self.sequence < point.sequence || self.leader_epoch < point.leader_epoch
         } else {
@@ -176,7 +176,7 @@ impl Identity {
 }
 
 /// Changes with each start of the broker.
-pub(super) fn leader_epoch(root: &Path) -> i32 {
+pub(crate) fn leader_epoch(root: &Path) -> i32 {
     LeaderEpochs::read(&DiskFs, root)
         .unwrap_or_default()
         .current

@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::{io, thread};
 
 /// Threads for small objects.
-pub(super) const REQUESTS: usize = 12;
+pub(crate) const REQUESTS: usize = 12;
 
 /// The same while a restore or a first point waits.
-pub(super) const DOWNLOADS: usize = 32;
+pub(crate) const DOWNLOADS: usize = 32;
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The results are in the order of the items. No work begins after an error.
-pub(super) fn map<T: Sync, R: Send + Sync>(
+pub(crate) fn map<T: Sync, R: Send + Sync>(
     items: &[T],
     threads: usize,
     work: impl Fn(&T) -> io::Result<R> + Sync,
@@ -33,7 +33,7 @@ pub(super) fn map<T: Sync, R: Send + Sync>(
         .collect())
 }
 
-pub(super) fn run(
+pub(crate) fn run(
     count: usize,
     threads: usize,
     work: &(dyn Fn(usize) -> io::Result<()> + Sync),
@@ -61,7 +61,7 @@ pub(super) fn run(
 }
 
 /// Work in the background. Dropping it sets the flag that the work is given.
-pub(super) struct Task<T> {
+pub(crate) struct Task<T> {
     thread: thread::JoinHandle<T>,
     _cancel: CancelOnDrop,
 }
@@ -75,7 +75,7 @@ impl Drop for CancelOnDrop {
 }
 
 impl<T: Send + 'static> Task<T> {
-    pub(super) fn spawn(work: impl FnOnce(&AtomicBool) -> T + Send + 'static) -> io::Result<Self> {
+    pub(crate) fn spawn(work: impl FnOnce(&AtomicBool) -> T + Send + 'static) -> io::Result<Self> {
         let flag = Arc::new(AtomicBool::new(false));
         Ok(Self {
             _cancel: CancelOnDrop(Arc::clone(&flag)),
@@ -83,11 +83,11 @@ impl<T: Send + 'static> Task<T> {
         })
     }
 
-    pub(super) fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.thread.is_finished()
     }
 
-    pub(super) fn join(self) -> T {
+    pub(crate) fn join(self) -> T {
         self.thread
             .join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -2,11 +2,11 @@
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-pub(super) fn bytes(action: &str, total: u64) -> ProgressBar {
+pub(crate) fn bytes(action: &str, total: u64) -> ProgressBar {
     bar(action, "{bytes}/{total_bytes}, {bytes_per_sec}", total)
 }
 
-pub(super) fn count(action: &str, total: u64) -> ProgressBar {
+pub(crate) fn count(action: &str, total: u64) -> ProgressBar {
     bar(action, "{pos}/{len}", total)
 }
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::catalog::{self, Catalog, FOREIGN};
-use super::download;
-use super::fence::{Fence, is_replaced};
+use super::format::catalog::{self, Catalog, FOREIGN};
+use super::format::snapshot::Selection;
 use super::identity::Identity;
-use super::outdated;
-use super::snapshot::Selection;
+use super::restoring::download;
+use super::restoring::outdated;
+use super::writing::fence::{Fence, is_replaced};
 use crate::backup::files::list;
 use crate::backup::objects::{Location, ObjectStore};
 use crate::backup::restore::{Restore, is_empty, refuse_standby};

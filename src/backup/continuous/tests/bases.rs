@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::site::{DAY_MS, NOW, Site, checkpoint, last_time, upkeep, wait_until};
-use crate::backup::continuous::upkeep::Keep;
+use crate::backup::continuous::writing::upkeep::Keep;
 use crate::backup::verify::count_damage;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::cleaned_end;

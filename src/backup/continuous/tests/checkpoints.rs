@@ -6,9 +6,9 @@ use super::bases::flip;
 use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, checkpoint, copy_name, last_time, upkeep};
 use crate::backup::continuous::Snapshot;
-use crate::backup::continuous::blocks::{self, BLOCK_BYTES};
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::format::blocks::{self, BLOCK_BYTES};
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::writing::writer::Writer;
 
 /// Stores so many points with a small record each, and their checkpoints.
 fn trickle(site: &Site, writer: &mut Writer, points: usize) {

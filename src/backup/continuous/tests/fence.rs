@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::files::job;
 use super::memory::{Fate, Memory};
 use super::site::{CONSOLE, NOW, Site, assert_fails, copy_name, last_time};
-use crate::backup::continuous::fence::Fence;
-use crate::backup::continuous::job::Follower;
-use crate::backup::continuous::point::{self, Point};
+use crate::backup::continuous::format::point::{self, Point};
 use crate::backup::continuous::prepare;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::writing::fence::Fence;
+use crate::backup::continuous::writing::job::Follower;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::backup::objects::{Location, ObjectStore};
 
 const REPLACED: &str = "has been replaced";

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use super::memory::Fate;
 use super::site::{CONSOLE, NOW, Site, last_time, wait_until};
-use crate::backup::continuous::job::Follower;
-use crate::backup::continuous::writer::Writer;
-use crate::backup::continuous::{Job, blocks};
+use crate::backup::continuous::Job;
+use crate::backup::continuous::format::blocks;
+use crate::backup::continuous::writing::job::Follower;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::backup::objects::Location;
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::last_backup::{Kind, Results};

@@ -7,10 +7,10 @@ use super::files::job;
 use super::listings::{empty_one_listing, omit_from_one_listing};
 use super::memory::Fate;
 use super::site::{NOW, Site, assert_fails, checkpoint, copy_name, last_time, reclaim, wait_until};
-use crate::backup::continuous::blocks::Block;
-use crate::backup::continuous::job::Follower;
-use crate::backup::continuous::uploader::Uploader;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::format::blocks::Block;
+use crate::backup::continuous::writing::job::Follower;
+use crate::backup::continuous::writing::uploader::Uploader;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::backup::objects::{Location, ObjectStore};
 
 /// Three copies, two days apart. Each has a topic that the others lack. Returns the last writer.

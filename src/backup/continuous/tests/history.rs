@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, assert_fails, copy_name, last_time, upkeep};
-use crate::backup::continuous::point::{self, Point};
-use crate::backup::continuous::upkeep::Keep;
+use crate::backup::continuous::format::point::{self, Point};
+use crate::backup::continuous::writing::upkeep::Keep;
 use crate::backup::objects::ObjectStore;
 
 #[test]

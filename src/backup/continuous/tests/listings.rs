@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::memory::Fate;
 use super::site::{DAY_MS, NOW, Site, assert_fails, checkpoint, copy_name, last_time, upkeep};
+use crate::backup::continuous::format::point;
+use crate::backup::continuous::format::snapshot::Snapshot;
 use crate::backup::continuous::identity::State;
-use crate::backup::continuous::snapshot::Snapshot;
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::{Catalog, Selection, point};
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::{Catalog, Selection};
 
 /// Brokers whose stores have one copy, or the last of several. The third one was restored.
 fn sites_with_copies() -> [Site; 3] {

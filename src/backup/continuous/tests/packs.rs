@@ -5,9 +5,9 @@ use std::ops::Range;
 use super::bases::flip;
 use super::site::{NOW, Site, checkpoint, last_time, upkeep, wait_until};
 use crate::backup::continuous::Snapshot;
-use crate::backup::continuous::blocks::Block;
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::format::blocks::Block;
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::writing::writer::Writer;
 
 const PARTITIONS: usize = 12;
 

@@ -2,7 +2,7 @@
 
 use super::site::{NOW, Site, assert_fails, copy_name, last_time};
 use crate::backup::continuous::exact_time;
-use crate::backup::continuous::point::{self, Point};
+use crate::backup::continuous::format::point::{self, Point};
 
 #[test]
 fn a_missing_or_damaged_object_fails_the_restore_which_names_a_usable_time() {

@@ -5,9 +5,9 @@ use std::io;
 
 use super::memory::Fate;
 use super::site::{DAY_MS, Site, copy_name, last_time, reclaim};
-use crate::backup::continuous::snapshot::Snapshot;
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::format::snapshot::Snapshot;
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::long;
 
 const KEEP_DAYS: u16 = 2;

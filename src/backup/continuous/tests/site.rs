@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use super::memory::Memory;
 use crate::backup::Console;
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::backup::continuous::{Catalog, Prepared, Selection, prepare, restore};
 use crate::backup::files::{list, set_attributes, tree};
 use crate::backup::objects::Location;

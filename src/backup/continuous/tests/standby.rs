@@ -10,13 +10,13 @@ use super::memory::Fate;
 use super::site::{
     CONSOLE, DAY_MS, NOW, Site, assert_fails, checkpoint, copy_name, last_time, upkeep,
 };
-use crate::backup::continuous::outdated::describe_superseded;
-use crate::backup::continuous::point::{self, Point};
-use crate::backup::continuous::standby::{
+use crate::backup::continuous::format::point::{self, Point};
+use crate::backup::continuous::restoring::outdated::describe_superseded;
+use crate::backup::continuous::restoring::standby::{
     CATALOG_ROUNDS, IDLE_LISTING_ROUNDS, IDLE_ROUNDS, Standby,
 };
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::backup::continuous::{Catalog, Selection, restore, restore_held};
 use crate::backup::files::{list, tree};
 use crate::backup::objects::{Location, ObjectStore};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use super::memory::Fate;
 use super::site::{DAY_MS, Site, checkpoint, upkeep};
 use crate::backup::continuous::Selection;
-use crate::backup::continuous::followed::Followed;
-use crate::backup::continuous::standby::{CATALOG_ROUNDS, Standby};
-use crate::backup::continuous::upkeep::Keep;
-use crate::backup::continuous::writer::Writer;
+use crate::backup::continuous::restoring::followed::Followed;
+use crate::backup::continuous::restoring::standby::{CATALOG_ROUNDS, Standby};
+use crate::backup::continuous::writing::upkeep::Keep;
+use crate::backup::continuous::writing::writer::Writer;
 use crate::backup::files::tree;
 use crate::long;
 

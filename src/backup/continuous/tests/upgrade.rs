@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::bases::flip;
 use super::site::Site;
-use crate::backup::continuous::blocks::{BLOCK_BYTES, Sha256, to_usize};
+use crate::backup::continuous::format::blocks::{BLOCK_BYTES, Sha256, to_usize};
+use crate::backup::continuous::format::point::{self, Header};
 use crate::backup::continuous::identity::Identity;
-use crate::backup::continuous::point::{self, Header};
-use crate::backup::continuous::uploader::Uploader;
+use crate::backup::continuous::writing::uploader::Uploader;
 use crate::backup::objects::ObjectStore;
 
 /// A stopped broker, and a point of format 1 that has the topic `old` as loose bytes.
