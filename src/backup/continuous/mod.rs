@@ -1,6 +1,22 @@
-//! Backups as objects: a copy is a chain of points, and each point stores what changed since the previous cut.
+//! Backups as objects, in S3 or in a directory.
 //!
-//! docs/internals/backup-objects.md describes the objects and the rules.
+//! - A **block** is up to 8 MiB of file contents, named by their hash. All copies share the blocks.
+//! - A **point** is the data directory at one moment. It lists the files that have changed since
+//!   the previous point, each as **extents**: ranges of blocks, or of the point's own bytes.
+//! - A **copy** is a chain of points from one writer. Its point 0 lists every file, so it needs no
+//!   other copy, but it names the one that it continues. A start or midnight begins a new copy.
+//! - A **checkpoint** lists every file at a later point, so that a reader can skip the earlier ones.
+//!
+//! docs/internals/backup-objects.md has the format and the rules. Then read in this order:
+//!
+//! 1. [`format`](mod@format): `blocks`, `extent`, `point` and `manifest` are the data. `catalog`
+//!    finds the copies and their forks, and `snapshot` reads the files of one point.
+//! 2. [`identity`]: which copies a data directory may continue.
+//! 3. [`writing`]: `job` runs the rounds, `writer` appends a point in each, and `changes` finds
+//!    and uploads its content. `fence` stops a replaced broker. `checkpoint` runs in the
+//!    background, as do `upkeep` and `reclaim`, which find lost and unused objects.
+//! 4. [`restoring`]: `download` restores once, and `standby` follows. Both write through `stage`.
+//! 5. [`startup`]: what `serve --backup` restores or refuses before the broker starts.
 
 mod format;
 mod identity;
