@@ -222,8 +222,9 @@ fn root_gives_new_objects_to_the_owner_of_the_store_but_follows_no_link() {
 
     fs::create_dir(&outside.data).unwrap();
     symlink(&outside.data, linked.data.join("copies")).unwrap();
-    assert_eq!(back_up(&dir, &linked, &[]), 0);
-    assert_eq!(owners(&outside.data), [0, 0]);
+    let (code, _, err) = tool(&["backup", str(&dir.data), str(&linked.data)]);
+    assert!(code == 1 && err.contains("follows no link"), "{err}");
+    assert!(owners(&outside.data).is_empty());
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Objects as files, for example on a NAS.
 
-use std::fs::{self, DirBuilder, File};
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File, Metadata};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, openat};
+use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
+use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::store::{OBJECT_BYTES_MAX, Object, ObjectStore};
@@ -24,42 +26,63 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Creates folders up to the root. A missing parent of the root may be a disk that is not mounted.
-    fn create_parent(&self, path: &Path) -> io::Result<()> {
-        let is_needed = |dir: &&Path| dir.starts_with(&self.root) && !dir.is_dir();
-        let Some(dir) = path.parent().filter(is_needed) else {
-            return Ok(());
-        };
-        self.create_parent(dir)?;
-        match DirBuilder::new().mode(0o700).create(dir) {
-            // The share may have no owners, or refuse to change them.
-            Ok(()) => drop(self.give_to_owner(dir)),
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(error),
+    /// The store's root, if this process is root and the store another user's. That user must be
+    /// able to read new objects, and must not be able to lead root elsewhere with a link.
+    fn foreign_store(&self) -> Option<Metadata> {
+        if !geteuid().is_root() {
+            return None;
         }
-        DiskFs.sync_dir(&dir.join(".."))
+        self.root.metadata().ok().filter(|root| root.uid() != 0)
     }
 
-    /// As root, gives a new file or folder to the owner of the store, who could not read it
-    /// otherwise. That user can plant links in the store, so this follows none.
-    fn give_to_owner(&self, path: &Path) -> io::Result<()> {
-        if !geteuid().is_root() {
-            return Ok(());
+    fn give_to_owner(&self, file: &File) {
+        if let Some(store) = self.foreign_store() {
+            // The share may have no owners, or refuse to change them.
+            let _ = fchown(file, Some(store.uid()), Some(store.gid()));
         }
-        let mut file = File::open(&self.root)?;
-        let store = file.metadata()?;
-        if store.uid() == 0 {
-            return Ok(());
+    }
+
+    fn open_in(&self, parent: &File, name: &OsStr) -> io::Result<File> {
+        let is_foreign = self.foreign_store().is_some();
+        let mut flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        flags.set(OFlags::NOFOLLOW, is_foreign);
+        match openat(parent, name, flags, Mode::empty()) {
+            Err(Errno::LOOP | Errno::NOTDIR) if is_foreign => Err(io::Error::other(format!(
+                "{} is a link or no folder, and root follows no link in another user's store; \
+                 run the backup as the store's owner",
+                name.display()
+            ))),
+            opened => Ok(opened?.into()),
         }
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        for name in path.strip_prefix(&self.root).map_err(io::Error::other)? {
-            file = openat(&file, name, flags, Mode::empty())?.into();
+    }
+
+    fn open_folder(&self, folder: &Path) -> io::Result<File> {
+        let root = File::open(&self.root)?;
+        let mut names = folder.iter();
+        names.try_fold(root, |parent, name| self.open_in(&parent, name))
+    }
+
+    /// Creates folders up to the root. A missing parent of the root may be a disk that is not mounted.
+    fn create_folder(&self, folder: &Path) -> io::Result<File> {
+        if let Some(found) = if_found(self.open_folder(folder))? {
+            return Ok(found);
         }
-        let found = file.metadata()?;
-        if found.is_dir() || found.nlink() == 1 {
-            fchown(&file, Some(store.uid()), Some(store.gid()))?;
-        }
-        file.sync_all()
+        let or_existing = |result: io::Result<()>| match result {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            result => result,
+        };
+        let created = if let Some((parent, name)) = folder.parent().zip(folder.file_name()) {
+            let parent = self.create_folder(parent)?;
+            or_existing(mkdirat(&parent, name, Mode::RWXU).map_err(io::Error::from))?;
+            let created = self.open_in(&parent, name)?;
+            self.give_to_owner(&created);
+            created
+        } else {
+            or_existing(DirBuilder::new().mode(0o700).create(&self.root))?;
+            File::open(&self.root)?
+        };
+        DiskFs.sync_dir(&self.root.join(folder).join(".."))?;
+        Ok(created)
     }
 
     /// Adds the path to an error, and the part of the store whose owner may have caused it.
@@ -85,22 +108,37 @@ impl Directory {
         io::Error::new(error.kind(), text)
     }
 
-    fn write(&self, temporary: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
-        self.create_parent(temporary)?;
-        self.create_parent(path)?;
+    fn write(&self, key: &str, content: &[u8]) -> io::Result<()> {
+        let (folder, name) = key.rsplit_once('/').unwrap_or(("", key));
+        let blocks = self.create_folder(Path::new("blocks"))?;
+        let target = self.create_folder(Path::new(folder))?;
         self.reserve.check_fit(content.len() as u64, &self.root)?;
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(temporary)?;
-        file.write_all(content)?;
-        activity::note();
-        file.sync_all()?;
-        activity::note();
-        fs::rename(temporary, path)?;
-        let _ = self.give_to_owner(path);
-        DiskFs.sync_dir(path.parent().unwrap_or(&self.root))
+        let mut random = [0; 16];
+        entropy::fill(&mut random)?;
+        // It is named like a block, so that pruning removes what a killed process leaves.
+        let temporary = format!("{:064x}", u128::from_be_bytes(random));
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let mode = Mode::RUSR | Mode::WUSR;
+        let mut file = File::from(openat(&blocks, temporary.as_str(), flags, mode)?);
+        self.give_to_owner(&file);
+        let mut publish = || -> io::Result<()> {
+            file.write_all(content)?;
+            activity::note();
+            file.sync_all()?;
+            activity::note();
+            Ok(renameat(&blocks, temporary.as_str(), &target, name)?)
+        };
+        if let Err(error) = publish() {
+            let _ = unlinkat(&blocks, temporary.as_str(), AtFlags::empty());
+            return Err(error);
+        }
+        DiskFs.sync_dir(&self.root.join(folder))
+    }
+
+    fn remove(&self, key: &str) -> io::Result<()> {
+        let (folder, name) = key.rsplit_once('/').unwrap_or(("", key));
+        let folder = self.open_folder(Path::new(folder))?;
+        Ok(unlinkat(&folder, name, AtFlags::empty())?)
     }
 }
 
@@ -114,16 +152,8 @@ impl ObjectStore for Directory {
     }
 
     fn put(&self, key: &str, content: &[u8]) -> io::Result<()> {
-        let mut random = [0; 16];
-        entropy::fill(&mut random)?;
-        // It is named like a block, so that pruning removes what a killed process leaves.
-        let temporary = format!("blocks/{:064x}", u128::from_be_bytes(random));
-        let (temporary, path) = (self.root.join(temporary), self.root.join(key));
-        let result = self.write(&temporary, &path, content);
-        if result.is_err() {
-            let _ = fs::remove_file(&temporary);
-        }
-        result.map_err(|error| self.explain(&path, error))
+        self.write(key, content)
+            .map_err(|error| self.explain(&self.root.join(key), error))
     }
 
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
@@ -139,7 +169,7 @@ impl ObjectStore for Directory {
     fn delete(&self, key: &str) -> io::Result<()> {
         let path = self.root.join(key);
         let explain = |error| self.explain(&path, error);
-        if_found(fs::remove_file(&path)).map_err(explain)?;
+        if_found(self.remove(key)).map_err(explain)?;
         if let Some(folder) = path.parent() {
             // Removes it only if it is empty.
             let _ = fs::remove_dir(folder);
