@@ -146,6 +146,19 @@ impl Recorder {
         if results.locations.is_empty() {
             // An earlier release did not say which location this was.
             result.last.good_ms = results.summary.good_ms;
+            if self.kind == Kind::Single && results.summary.problem.is_some() {
+                let earlier = LocationResult {
+                    last: results.summary.clone(),
+                    tried_ms: now_ms,
+                    ..LocationResult::default()
+                };
+                results.locations.insert(SHARED.to_owned(), earlier);
+            }
+        }
+        // This result supersedes a shared one about the same location.
+        if let Some(shared) = results.locations.get_mut(SHARED) {
+            let words = format!(" to {} ", self.location);
+            shared.last.problem.take_if(|text| text.contains(&words));
         }
         result = results.locations.remove(key).unwrap_or(result);
         // The rounding saves an idle backup from writing the file in each round.

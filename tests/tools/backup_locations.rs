@@ -86,6 +86,19 @@ fn a_failure_is_shown_until_its_own_location_succeeds_or_is_forgotten() {
 }
 
 #[test]
+fn a_failure_that_an_earlier_release_recorded_lasts_until_its_location_succeeds() {
+    let (dir, nas) = (Dir::filled(), Dir::new());
+    let server = Server::start(&dir.data, &[]);
+    let failure = format!("the backup to {} failed", nas.data.display());
+    let earlier = serde_json::json!({"good_ms": 1, "problem": failure, "due_ms": null});
+    fs::write(dir.data.join("last-backup"), earlier.to_string()).unwrap();
+    assert_eq!(back_up(&dir, &Dir::new(), &["--keep=2"]), 0);
+    assert!(status(&server).contains(&failure));
+    assert_eq!(back_up(&dir, &nas, &["--keep=2"]), 0);
+    assert!(!status(&server).contains(&failure));
+}
+
+#[test]
 fn many_locations_displace_no_failure_and_keep_the_file_small() {
     let (dir, nas) = (Dir::new(), Dir::new());
     assert!(Server::start(&dir.data, &[]).stop().success());

@@ -205,7 +205,7 @@ fn a_continuous_backup_hides_no_failed_copy_and_can_be_overdue() {
         file.write_all_at(text.as_bytes(), 0).unwrap();
     }
     assert_eq!(rig.stat("last_backup_ms"), 7);
-    assert_eq!(warning(&rig).unwrap(), "it failed");
+    assert!(warning(&rig).unwrap().starts_with("it failed. If you"));
     rig.later(second() * 2);
     assert!(warning(&rig).unwrap().contains("is overdue"));
 }

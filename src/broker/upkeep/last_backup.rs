@@ -73,10 +73,11 @@ fn describe(kind: Kind, name: Option<&str>, last: &LastBackup, now: Now) -> Opti
     if parts.is_empty() {
         return None;
     }
-    let may_have_ended = absence.is_some() || name.is_some() && last.due_ms.is_none();
+    let may_have_ended = absence.is_some() || last.due_ms.is_none();
     let retirement = may_have_ended.then(|| {
         format!(
-            ". If you have ended that backup for good, remove {} from the data directory",
+            ". If you have ended that backup for good, remove {} from the data directory, \
+             which also clears the results of other locations",
             kind.file_name()
         )
     });
