@@ -24,7 +24,9 @@ const ROUND_MAX_MS: i64 = 60_000;
     "this data directory has been replaced: another broker has restored the backup, and continued \
      it in the copy {successor}. To rescue records that the backup lacks, start without --backup \
      and --require-backup, on an address that no client uses. If this broker is the rightful one, \
-     stop the other, and give --backup a new prefix"
+     stop the other, and give --backup a new prefix. If the other was a rehearsal, you can instead \
+     bring back the disk that it used and delete the rehearsal's copies, as \
+     docs/reference/backup-stores.md describes"
 )]
 struct Replaced {
     successor: String,
