@@ -18,6 +18,9 @@
 //! 3. **Keep before overwriting.** A file of the held point moves to [`KEPT`] before it is removed
 //!    or changed other than by an append. It stays until the next held point is saved.
 //!
+//! Rules 1 and 2 hold after a power cut. Rule 3 is certain only after a kill, because the move is
+//! not synced; [`Stage::roll_back`] finds a file that a power cut has lost by its checksum.
+//!
 //! Only [`Stage::give_up_held_point`] breaks a rule, on a full disk.
 //!
 //! # Order of calls
