@@ -1,4 +1,5 @@
-//! produce, consume, topics and groups: the real binary, against a broker in the test's process.
+//! The subcommands of the real binary. The functions here run them against a broker in the test's
+//! process, and those of `setup.rs` on data directories.
 #![forbid(unsafe_code)]
 #![allow(
     clippy::unwrap_used,
@@ -6,37 +7,63 @@
     reason = "a test may panic"
 )]
 
+#[path = "../harness/mod.rs"]
+mod harness;
+
+mod backup;
+mod backup_checks;
+mod backup_interference;
+mod backup_locations;
+mod backup_reports;
+mod backup_series;
+mod cleanup;
+mod completions;
+mod configuration;
 mod consume;
+mod container;
+mod continuous_backup;
+mod dump;
 mod export;
+mod faults;
 mod groups;
 mod habits;
+mod holes;
+mod import;
 mod kafka_console;
 mod kafka_scripts;
 mod large_batches;
 mod links;
 mod load;
 mod load_checks;
+mod logins;
 mod lost;
 mod near_misses;
 mod offline;
 mod pipes;
-#[path = "../harness/process.rs"]
-mod process;
 mod produce;
 mod queue;
+mod releases;
+mod repair;
+mod restore;
+mod run;
+mod schemas;
+mod service;
+mod setup;
+mod shell;
+mod standby;
 mod terminal;
 mod topics;
 mod transactions;
+mod upkeep;
+mod usage;
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use harness::{BINARY, process};
 use mini_broker::testing::Broker;
-
-/// The binary under test.
-const BINARY: &str = env!("CARGO_BIN_EXE_mini-broker");
 
 /// What takes longer fails the test.
 const PATIENCE: Duration = Duration::from_mins(1);

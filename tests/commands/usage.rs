@@ -1,45 +1,11 @@
-//! dump, verify, import, shell, completions and man: the real binary over data directories made through the library, and every byte of one damaged.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test may panic"
-)]
-
-#[path = "../harness/mod.rs"]
-mod harness;
-
-mod backup;
-mod backup_checks;
-mod backup_interference;
-mod backup_locations;
-mod backup_reports;
-mod backup_series;
-mod cleanup;
-mod completions;
-mod configuration;
-mod container;
-mod continuous_backup;
-mod dump;
-mod faults;
-mod holes;
-mod import;
-mod logins;
-mod releases;
-mod repair;
-mod restore;
-mod run;
-mod schemas;
-mod service;
-mod setup;
-mod shell;
-mod standby;
-mod upkeep;
+//! What all subcommands have in common: help, mistyped arguments and a closed pipe.
 
 use std::process::{Command, Stdio};
 
-use harness::{BINARY, Server};
 use mini_broker::fs::disk::DiskFs;
-use setup::{Dir, RECORDS, fill, tool, tool_in};
+
+use crate::harness::{BINARY, Server};
+use crate::setup::{Dir, RECORDS, fill, tool, tool_in};
 
 #[test]
 fn a_reader_that_goes_away_is_a_quiet_end() {
