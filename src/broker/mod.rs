@@ -63,7 +63,9 @@ mod write;
 mod tests;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use crate::api::share::{Ack, Receipt};
 use crate::api::{
     ApiError, ConnectionId, ErrorCode, Now, Request, RequestError, Response, TailEvent, counted,
     quoted,
@@ -244,6 +246,15 @@ impl<F: Fs> Broker<F> {
         self.groups
             .classic
             .forget(connection, self.store.logs.last_heard);
+    }
+
+    /// Releases a job that never reached its worker, without counting that delivery.
+    pub(crate) fn release_undelivered(&mut self, receipt: Receipt, now: Now) {
+        let delay = Duration::ZERO;
+        // An error means that the job is no longer locked.
+        _ = self
+            .coordinator()
+            .acknowledge_receipts(&[receipt], Ack::Postpone { delay }, now.mono);
     }
 
     /// The connection wants no more of what it waits for; what it was sent is on its way.

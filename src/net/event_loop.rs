@@ -17,7 +17,7 @@ use crate::session::http::HttpSettings;
 use super::bind::Bound;
 use super::control::{self, ControlSocket};
 use super::heap::HeapWatch;
-use super::listener::{LISTENERS_MAX, Listener};
+use super::listener::{LISTENERS_MAX, Listener, PAUSE};
 use super::options::ServerOptions;
 use super::server::{Limits, Server};
 use super::socket::Socket;
@@ -40,6 +40,8 @@ pub struct EventLoop<F: Fs> {
     /// A byte on it, or its end, stops the loop.
     stop: UnixStream,
     control: Option<ControlSocket>,
+    /// When a failed accept on the control socket is repeated. Its client raises no further event.
+    control_retry_at: Option<Duration>,
     heap: HeapWatch,
     server: Server<F, Socket>,
 }
@@ -73,6 +75,7 @@ impl<F: Fs> EventLoop<F> {
             listener: Some(Listener::new(listeners, limits.max_descriptors)),
             stop,
             control: None,
+            control_retry_at: None,
             heap: HeapWatch::default(),
             server: Server::new(broker, clock, limits),
         })
@@ -198,7 +201,7 @@ impl<F: Fs> EventLoop<F> {
     /// of the heap.
     fn timeout(&self) -> Option<Duration> {
         let accept_at = self.listener.as_ref().and_then(Listener::next_deadline);
-        let due = earliest(&[accept_at, self.heap.next_deadline()]);
+        let due = earliest(&[accept_at, self.control_retry_at, self.heap.next_deadline()]);
         let due_in = due.map(|at| at.saturating_sub(self.server.now().mono));
         earliest(&[self.server.timeout(), due_in])
     }
@@ -241,7 +244,7 @@ impl<F: Fs> EventLoop<F> {
     /// Passes each event to the owner of its socket. Returns whether the stop socket has one.
     fn note_events(&mut self, now: Now) -> bool {
         let mut is_stopped = false;
-        let mut has_control = false;
+        let mut has_control = self.control_retry_at.is_some_and(|at| at <= now.mono);
         for event in &self.events {
             match event.token() {
                 STOP => is_stopped = true,
@@ -275,12 +278,24 @@ impl<F: Fs> EventLoop<F> {
 
     /// Accepts one connection a turn. Registering again raises a new event if more are waiting.
     fn accept_control(&mut self, now: Now) {
+        let is_retry = self.control_retry_at.take().is_some();
         let Some(ControlSocket(listener)) = &mut self.control else {
             return;
         };
+        let stream = match listener.accept() {
+            Ok((stream, _)) => stream,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+            Err(error) => {
+                if !is_retry {
+                    log::warn!("accepting on the control socket pauses: {error}");
+                }
+                self.control_retry_at = Some(now.mono + PAUSE);
+                return;
+            }
+        };
         let registry = self.poll.registry();
-        let accepted = listener.accept().and_then(|(stream, _)| {
-            registry.reregister(listener, CONTROL, Interest::READABLE)?;
+        let registered = registry.reregister(listener, CONTROL, Interest::READABLE);
+        let accepted = registered.and_then(|()| {
             if !control::is_trusted(&stream) {
                 return Err(io::ErrorKind::PermissionDenied.into());
             }
@@ -299,9 +314,16 @@ impl<F: Fs> EventLoop<F> {
             return;
         };
         let server = &mut self.server;
-        let is_alone = server.connection_count() == 0;
-        listener.begin_turn(now.mono, is_alone, || server.broker.let_go_descriptors());
+        let uses_reserve = listener.begin_turn(
+            now.mono,
+            || server.broker.let_go_descriptors(),
+            // Without connections, none would ever free a descriptor.
+            || server.connection_count() == 0 || server.can_displace(),
+        );
         while let Some((mut socket, peer, rules)) = listener.accept(now.mono) {
+            if uses_reserve {
+                server.displace(None, now);
+            }
             match socket.register(self.poll.registry(), Token(server.next_slot())) {
                 Ok(()) => _ = server.connect(socket, peer, rules, now),
                 Err(error) => log::debug!("peer={peer} polling failed: {error}"),

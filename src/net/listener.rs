@@ -21,7 +21,7 @@ const ACCEPTS_PER_TURN: u64 = 64;
 const RESERVED_DESCRIPTORS: u64 = 64;
 
 /// How long accepting pauses when it has failed or descriptors have run short, unless a connection closes before.
-const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 /// The listening sockets and their state.
 #[derive(Debug)]
@@ -99,32 +99,35 @@ impl Listener {
     }
 
     /// Begins a turn: sees how many may be let in. Where there is no descriptor for them, `let_go` may have some closed; it returns whether it did.
-    /// Where the broker `is_alone`, one may have a descriptor that is kept for other things: there is nobody whose leaving would free one.
+    ///
+    /// Without a spare descriptor, one client may still get a reserved one if `may_use_reserve`
+    /// agrees. Returns whether it was asked, and did.
     pub(super) fn begin_turn(
         &mut self,
         now: Duration,
-        is_alone: bool,
         let_go: impl FnOnce() -> bool,
-    ) {
+        may_use_reserve: impl FnOnce() -> bool,
+    ) -> bool {
         self.allowance = 0;
         if self.paused_until.is_some_and(|until| now < until) {
-            return;
+            return false;
         }
         let mut spare = self.spare_descriptors();
         if spare == 0 && let_go() {
             spare = self.spare_descriptors();
         }
-        if is_alone {
-            spare = spare.max(1);
+        let uses_reserve = spare == 0 && may_use_reserve();
+        if uses_reserve {
+            spare = 1;
         }
         if spare == 0 {
             self.pause(
                 now,
                 "few file descriptors are left, so new clients wait until others leave (raise the limit: ulimit -n)",
             );
-            return;
         }
         self.allowance = spare.min(ACCEPTS_PER_TURN);
+        uses_reserve
     }
 
     /// Accepts a connection; `None` if none is waiting, or accepting pauses.

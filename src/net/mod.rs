@@ -29,7 +29,7 @@
 //! | latency on a slow disk | `server/slow_disk.rs` |
 //! | memory | `memory.rs`, `server/budgets.rs`, `stall.rs`, `heap.rs` |
 //! | listening | `bind.rs`, `listener.rs`, `control.rs`, `rules.rs`, `options.rs` |
-//! | admission | `refused.rs`, `server/logins.rs` |
+//! | admission | `server/admission.rs`, `refused.rs`, `server/logins.rs` |
 //! | `ack=auto` | `delivery/auto_commit.rs` |
 //! | closing | `connection/closing.rs`, `delivery/`, `server/deleted_files.rs`, `server/stop.rs` |
 //! | byte streams | `transport.rs`, `socket.rs`, `tls/` |

@@ -7,14 +7,11 @@
 use super::transport::Readiness;
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags of epoll")]
 pub(super) struct SocketState {
     /// Whether a read may return bytes or EOF.
     pub(super) is_readable: bool,
     /// Whether the send buffer may have room.
     pub(super) is_writable: bool,
-    /// Whether the peer has closed both directions, or reset the connection.
-    pub(super) is_hung_up: bool,
     /// Whether the peer has sent urgent data. A read stops there, although more bytes may follow.
     has_urgent_data: bool,
     eof: Eof,
@@ -25,8 +22,7 @@ pub(super) struct SocketState {
 enum Eof {
     NotReported,
     Reported,
-    /// The peer has also been probed, if its kind of socket allows that. It answers with a reset if
-    /// it has closed the connection (`Connection::detect_closed_peer`).
+    /// It needs no further probe (`Connection::probe_waiting_peer`).
     Probed,
 }
 
@@ -35,7 +31,6 @@ impl SocketState {
         Self {
             is_readable: false,
             is_writable: true,
-            is_hung_up: false,
             has_urgent_data: false,
             eof: Eof::NotReported,
         }
@@ -44,11 +39,16 @@ impl SocketState {
     pub(super) fn note_event(&mut self, event: Readiness) {
         self.is_readable |= event.readable || event.read_closed || event.error;
         self.is_writable |= event.writable;
-        self.is_hung_up |= event.error || event.write_closed;
         self.has_urgent_data |= event.urgent;
         if event.read_closed && self.eof == Eof::NotReported {
             self.eof = Eof::Reported;
         }
+    }
+
+    /// The peer has gone, so reads and writes no longer block, and no further event will come.
+    pub(super) fn note_hang_up(&mut self) {
+        (self.is_readable, self.is_writable) = (true, true);
+        self.eof = Eof::Probed;
     }
 
     /// Whether a short read has emptied the socket, which saves the read that would block.

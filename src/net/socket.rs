@@ -28,9 +28,6 @@ const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 const KEEPALIVE_PROBES: u32 = 5;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(12);
 
-/// What a peer is sent that may have closed. Where something between both ends makes it a part of the stream, it is an empty line.
-const QUESTION: &[u8] = b"\n";
-
 /// A connection's socket. What goes out is sent through its descriptor, the same way for both.
 #[derive(Debug)]
 pub(super) enum Socket {
@@ -63,18 +60,17 @@ impl Transport for Socket {
         SockRef::from(&*self).send_vectored_with_flags(slices, libc::MSG_NOSIGNAL)
     }
 
-    /// Sends a byte that a reading peer does not see. A closed Unix socket raises an event by itself.
-    fn probe(&mut self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => SockRef::from(&*stream).send_out_of_band(QUESTION).map(drop),
-            Self::Unix(_) => Ok(()),
-        }
-    }
-
     fn in_flight_bytes(&self) -> u64 {
         match self {
             Self::Tcp(stream) => sys::untaken_bytes(stream.as_fd()).unwrap_or(0),
             // What is written to it is at the peer.
+            Self::Unix(_) => 0,
+        }
+    }
+
+    fn unsent_bytes(&self) -> u64 {
+        match self {
+            Self::Tcp(stream) => sys::unsent_bytes(stream.as_fd()).unwrap_or(0),
             Self::Unix(_) => 0,
         }
     }

@@ -59,6 +59,9 @@ pub(super) struct Queues {
     pub(super) cold: SlotQueue,
     /// For the delivery of records that `ack=auto` then commits.
     pub(super) auto_commit: SlotQueue,
+    /// For records, since their peers sent EOF. A new client may take the place of one
+    /// (`server/admission.rs`). They stay in this queue when they have something to do again.
+    half_closed: SlotQueue,
     /// For the close phase.
     pub(super) close: SlotQueue,
 }
@@ -69,7 +72,7 @@ impl Queues {
     }
 
     /// All but the close queue, which a connection leaves last.
-    fn of_open_connections(&mut self) -> [&mut SlotQueue; 7] {
+    fn of_open_connections(&mut self) -> [&mut SlotQueue; 8] {
         [
             &mut self.input,
             &mut self.bulk_input,
@@ -78,6 +81,7 @@ impl Queues {
             &mut self.output,
             &mut self.cold,
             &mut self.auto_commit,
+            &mut self.half_closed,
         ]
     }
 }
@@ -108,7 +112,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
     /// The queueing part of [`Self::reschedule`], which is enough for a connection whose buffers
     /// have not changed.
     ///
-    /// Both also stop counting a refused or closing connection against the limits.
+    /// Both also stop counting an exempt or dead connection against the limits.
     #[inline]
     pub(super) fn enqueue(&mut self, slot: usize) {
         let (Some(connection), queues) = (self.slots.get(slot), &mut self.queues) else {
@@ -134,6 +138,21 @@ impl<F: Fs, T: Transport> Table<F, T> {
         if connection.is_ready_for_output() {
             queues.output.push(slot);
         }
+        if connection.session.is_displaceable() {
+            queues.half_closed.push(slot);
+        }
+    }
+
+    /// The slot of the first connection that a new client may displace: from that address, or from
+    /// any.
+    pub(super) fn oldest_displaceable(&self, ip: Option<IpAddr>) -> Option<usize> {
+        self.queues.half_closed.iter().copied().find(|&slot| {
+            self.slots.get(slot).is_some_and(|connection| {
+                (ip.is_none() || connection.peer.ip() == ip)
+                    && connection.is_active()
+                    && connection.session.is_displaceable()
+            })
+        })
     }
 
     /// Whether a connection can continue without a further event. Bulk input does not count.
@@ -195,8 +214,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.slots.is_empty()
     }
 
-    /// How many connections are active, that is, neither refused nor closing. Only those count
-    /// against `--max-connections`.
+    /// How many connections are active, that is, count against `--max-connections`.
     pub(super) fn active_count(&self) -> usize {
         self.active.count
     }
@@ -264,7 +282,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
     }
 }
 
-/// The connections that count against the limits: those that are neither refused nor closing.
+/// The connections that count against the limits.
 #[derive(Debug, Default)]
 struct Active {
     slots: SlotSet,

@@ -16,6 +16,11 @@ pub(crate) trait Transport: Read + Sink + Debug {
     /// Bytes that were written but have not reached the peer's machine.
     fn in_flight_bytes(&self) -> u64;
 
+    /// The part of those that this machine still holds back, usually because the peer does not read.
+    fn unsent_bytes(&self) -> u64 {
+        self.in_flight_bytes()
+    }
+
     /// Ends the output: the peer reads what was written, then EOF.
     fn shutdown(&mut self) -> io::Result<()>;
 
@@ -27,11 +32,6 @@ pub(crate) trait Transport: Read + Sink + Debug {
         slices
             .first()
             .map_or(Ok(0), |first| self.write(first, false))
-    }
-
-    /// Provokes an error event if the peer has closed the connection, rather than only ended its output.
-    fn probe(&mut self) -> io::Result<()> {
-        Ok(())
     }
 
     /// How long the peer's machine has not responded to retransmissions or probes.

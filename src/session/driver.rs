@@ -19,7 +19,7 @@ use crate::work;
 
 use super::activity::{self, Progress};
 use super::request::{
-    Context, Decoded, Event, Growth, Pending, Profile, Protocol, Step, WORK_PER_BYTE,
+    Context, Decoded, Event, Growth, Pending, Profile, Protocol, Reading, Step, WORK_PER_BYTE,
 };
 use super::{Session, Turn};
 
@@ -28,6 +28,9 @@ const SMALL_REQUEST_BYTES: usize = 1024;
 
 /// An idle connection keeps room for so many pending requests.
 const IDLE_PENDING_MAX: usize = 4;
+
+/// A request that waits for the delivery of earlier records checks that so often.
+const DELIVERY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why the driver runs.
 #[derive(Debug, Clone, Copy)]
@@ -108,7 +111,7 @@ impl<P: Protocol> Carried<P> {
     }
 
     fn of_stream() -> Self {
-        let profile = Profile::new(Asked::LineOther, Growth::Bounded);
+        let profile = Profile::new(Asked::LineOther, Growth::Bounded).with_reading(Reading::Reads);
         Self::new(P::NO_CALL, profile.with_quota(Direction::Consume), 0)
     }
 }
@@ -136,6 +139,16 @@ impl<F: Fs, P: Protocol> Context<'_, F, P> {
     pub(super) fn debt_after(&mut self, bytes: u64) -> Duration {
         let quota = self.profile.quota.take();
         quota.map_or(Duration::ZERO, |direction| self.charge(direction, bytes))
+    }
+
+    /// Retries the request when the output may have reached the peer. No event reports that.
+    fn await_delivery(&mut self) -> Step<F, P> {
+        if !self.out.is_empty() {
+            return Step::Retry(Event::OutputDrained);
+        }
+        let connection = self.caller.own_connection();
+        connection.wake_after(DELIVERY_CHECK_INTERVAL);
+        Step::Retry(Event::Unpause)
     }
 
     fn poll_copy(&mut self, pending: Box<dyn Pending<F, P>>) -> Step<F, P> {
@@ -170,7 +183,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether a request that has already arrived can start or continue now, through
-    /// [`Self::run_buffered`].
+    /// [`Self::run_buffered`], or must end there because its peer has closed.
     #[expect(clippy::inline_always, reason = "every request calls it several times")]
     #[inline(always)]
     pub(crate) fn has_runnable_request(&self) -> bool {
@@ -178,7 +191,7 @@ impl<F: Fs> Session<F> {
             None => self.flow.has_request && self.may_work(),
             Some(Event::NextTurn) => self.may_work(),
             Some(Event::OutputDrained) => !self.is_finished && self.outbox.is_empty(),
-            Some(_) => false,
+            Some(_) => self.has_futile_wait(),
         }
     }
 
@@ -254,7 +267,7 @@ impl<F: Fs> Session<F> {
             return;
         }
         requests.client.end_of_input(&mut self.outbox);
-        if !requests.client.is_streaming() {
+        if !requests.client.is_streaming() || self.peer.is_gone() {
             self.finish();
         }
     }
@@ -290,12 +303,17 @@ impl<F: Fs> Session<F> {
                 self.flow.has_request = false;
                 break;
             };
+            if !self.peer.admit(decoded.profile) {
+                self.finish();
+                break;
+            }
             done += self.execute(requests, decoded, rest, turn);
         }
         done
     }
 
-    /// Starts a request, unless it must first wait for earlier ones, for memory or for its quota.
+    /// Starts a request, unless it must first wait for earlier ones, for the delivery of their
+    /// records, for memory or for its quota.
     #[inline]
     fn execute<P: Protocol>(
         &mut self,
@@ -309,23 +327,34 @@ impl<F: Fs> Session<F> {
         let must_await_memory = profile.growth == Growth::Request
             && decoded.size > SMALL_REQUEST_BYTES
             && self.memory.room().is_some();
+        let must_await_delivery = self.peer.must_await_delivery(profile);
+        let quota = profile.quota.filter(|_| !self.peer.keeps_quota_turn);
+        let mut has_passed_quota = false;
         let carried = Carried::new(decoded.call, profile, decoded.size);
-        self.step(requests, carried, None, input, turn, |context| {
+        let used = self.step(requests, carried, None, input, turn, |context| {
             if must_await_flush {
                 return Step::Retry(Event::Flush);
+            }
+            if must_await_delivery {
+                return context.await_delivery();
             }
             if must_await_memory {
                 return Step::Retry(Event::Memory);
             }
-            if let Some(direction) = profile.quota {
+            if let Some(direction) = quota {
                 let wait = context.quota_wait(direction);
                 if !wait.is_zero() {
                     context.profile.quota = None;
                     return P::throttle(&request, wait, context);
                 }
+                has_passed_quota = true;
             }
             P::execute(request, context)
-        })
+        });
+        if has_passed_quota {
+            self.peer.note_quota_turn();
+        }
+        used
     }
 
     fn poll_flushed<P: Protocol>(
@@ -376,7 +405,7 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        let awaited = self.awaits.take_if(|event| *event == Event::Wakeup);
+        let awaited = self.awaits.take_if(|event| event.is_wakeup());
         if awaited.is_some()
             && let Some(request) = requests.pending.pop_back()
         {
@@ -504,6 +533,9 @@ impl<F: Fs> Session<F> {
         let output = context.out.len() - backlog;
         context.charge_step(used, output);
         carried.update(&context);
+        if carried.profile.reading == Reading::Reads && output > 0 {
+            self.peer.records_end = self.outbox.sent_total() + self.outbox.len();
+        }
         if matches!(step, Step::Done | Step::Merged) || matches!(step, Step::Close) && output > 0 {
             turn.gate
                 .count_answers(carried.profile.counted_as, carried.responses);

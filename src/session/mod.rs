@@ -24,7 +24,7 @@
 //! 1. [`Session::is_finished`]: it executes no more requests. The cause may be a request that ends
 //!    the connection, a stop of the broker, or the peer's EOF. That EOF alone
 //!    ([`Session::has_peer_eof`]) is not the end: whole requests that preceded it still run, and a
-//!    stream continues.
+//!    stream continues. `peer.rs` has the rules for a peer that has closed.
 //! 2. [`Session::is_closing`]: it is finished, and no request waits for a flush. So its last
 //!    response is in the outbox, and the loop shuts the connection down after sending that.
 
@@ -39,6 +39,7 @@ pub(crate) mod kafka;
 mod line;
 mod listing;
 mod login;
+mod peer;
 mod protocol;
 mod request;
 pub(crate) mod tls_info;
@@ -59,10 +60,12 @@ use crate::work::Budget;
 
 use self::driver::{Flow, Trigger};
 use self::input::{Input, ReadBuffer};
+use self::peer::PeerState;
 use self::protocol::Speaks;
 use self::request::Protocol;
 use self::tls_info::TlsInfo;
 
+pub(crate) use self::peer::PeerSide;
 pub(crate) use self::request::Event;
 
 /// A stream with more queued output waits until half of it is sent; `--max-backlog-bytes` may be less.
@@ -170,6 +173,7 @@ pub(crate) struct Session<F: Fs> {
     /// The memory of a response that takes several turns to build.
     unfinished_bytes: usize,
     flow: Flow,
+    peer: PeerState,
     /// Whether the peer must still log in, and so gets small buffers.
     is_unauthenticated: bool,
     /// Whether the peer will send no more.
@@ -199,6 +203,7 @@ impl<F: Fs> Session<F> {
             required_flushes: 0,
             unfinished_bytes: 0,
             flow: Flow::default(),
+            peer: PeerState::default(),
             is_unauthenticated: false,
             has_peer_eof: false,
             is_finished: false,
@@ -243,7 +248,7 @@ impl<F: Fs> Session<F> {
     /// Whether it waits for the broker to wake it ([`Self::wake`]): it has a stream, or a request
     /// such as a long poll. Waits for a flush, for memory or for bytes do not count.
     pub(crate) fn awaits_wakeup(&self) -> bool {
-        !self.is_finished && (self.is_streaming() || self.awaits == Some(Event::Wakeup))
+        !self.is_finished && (self.is_streaming() || self.awaits.is_some_and(Event::is_wakeup))
     }
 
     /// Whether it waits for a wakeup, and has no output queued or under construction. No send would
@@ -367,12 +372,14 @@ impl<F: Fs> Session<F> {
     /// Runs the requests that it has already received, or continues one that ran out of work
     /// budget.
     pub(crate) fn run_buffered(&mut self, turn: &mut Turn<'_, F>) {
+        self.end_futile_wait();
         self.run(Trigger::Input, turn);
     }
 
     /// The peer will send no more: whole requests get their responses, a part of one is not executed.
     pub(crate) fn end_of_input(&mut self, turn: &mut Turn<'_, F>) {
         self.has_peer_eof = true;
+        self.note_peer_side(PeerSide::HalfClosed);
         self.send_refusal(&[], turn.gate.now());
         self.run(Trigger::EndOfInput, turn);
     }
@@ -408,6 +415,7 @@ impl<F: Fs> Session<F> {
 
     #[inline]
     fn clean_up(&mut self, gate: &mut Gate<'_, F>) {
+        self.end_futile_wait();
         self.update_login_state(gate);
         if self.is_unauthenticated || self.is_finished {
             self.limit_or_close(gate);
@@ -419,9 +427,11 @@ impl<F: Fs> Session<F> {
         self.limit_before_login(gate);
         if self.is_finished {
             // Others get its partitions, jobs and place in a queue at once, not after it has read its backlog.
+            // Jobs that it may never get stay locked until the close, which releases them uncounted.
+            let releases_jobs = self.lines().is_some() && !self.may_lose_jobs();
             let mut caller = gate.caller(&mut self.identity);
             caller.own_connection().stop();
-            if matches!(self.speaks, Speaks::Lines(_)) {
+            if releases_jobs {
                 caller.own_connection().release_on_close();
             }
             self.input = Input::default();

@@ -137,6 +137,7 @@ pub(super) struct Profile {
     /// Whether it only looks something up or deletes it, so that "not found" is no refusal.
     pub(super) is_lookup: bool,
     pub(super) growth: Growth,
+    pub(super) reading: Reading,
     /// The quota that it waits for. A write is charged its own size, a read that of its response.
     pub(super) quota: Option<Direction>,
 }
@@ -152,6 +153,18 @@ pub(super) enum Growth {
     Request,
 }
 
+/// How a request relates to the records that its connection reads. In the line protocol, that
+/// decides whether it runs after the peer has closed (`peer.rs`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// It reads or takes records.
+    Reads,
+    /// Its sender may assume that the records of earlier requests have arrived, as a TRIM does.
+    MayDepend,
+    /// It changes nothing, or acknowledges particular records that the peer has received.
+    Unaffected,
+}
+
 impl Profile {
     pub(super) const fn new(counted_as: Asked, growth: Growth) -> Self {
         Self {
@@ -160,6 +173,7 @@ impl Profile {
             is_independent: false,
             is_lookup: false,
             growth,
+            reading: Reading::MayDepend,
             quota: None,
         }
     }
@@ -183,6 +197,10 @@ impl Profile {
             is_lookup: true,
             ..self
         }
+    }
+
+    pub(super) const fn with_reading(self, reading: Reading) -> Self {
+        Self { reading, ..self }
     }
 
     pub(super) const fn with_quota(self, direction: Direction) -> Self {
@@ -214,16 +232,25 @@ pub(crate) enum Event {
     Flush,
     /// The next flush, while later requests that share it may start. The poll must finish the request.
     SharedFlush,
-    /// The broker wakes the connection: for records, a deadline, a rebalance or a finished task. It may do so early.
+    /// The broker wakes the connection: for records, a deadline or a rebalance. It may do so early.
     Wakeup,
+    /// A wakeup for the end of the request's own work, such as a sync or the creation of a topic.
+    /// Unlike a long poll, this wait continues after the peer has closed.
+    Completion,
     /// The connection's next work budget.
     NextTurn,
-    /// The end of a pause that the broker has set, for a login, a quota, the disk or a fault rule.
+    /// The end of a pause that the broker has set, for a login, a quota, the disk, a delivery or a fault rule.
     Unpause,
     /// Memory for a response of any size.
     Memory,
     /// The peer has read all output.
     OutputDrained,
+}
+
+impl Event {
+    pub(super) fn is_wakeup(self) -> bool {
+        matches!(self, Self::Wakeup | Self::Completion)
+    }
 }
 
 /// A request that has started. A type without fields takes no allocation, and a poll may keep the box for a later request.

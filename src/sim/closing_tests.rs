@@ -95,18 +95,135 @@ fn eof_ends_a_connection_after_its_whole_requests() {
 }
 
 #[test]
-fn a_probe_tells_a_half_closed_tail_from_a_closed_one() {
+fn a_closed_tail_ends_at_its_next_record_and_a_half_closed_one_gets_it() {
     let mut machine = start(&Sim::new(0));
     let [half_closed, closed] = [(); 2].map(|()| connect(&machine, "TAIL t\n"));
     run(&mut machine, 100);
     half_closed.borrow_mut().client = ClientState::HalfClosed;
     closed.borrow_mut().client = ClientState::Closed;
     run(&mut machine, 100);
-    assert!(is_open(&half_closed) && !is_open(&closed));
-
     request(&mut machine, "PUT t later\n");
     assert!(received(&half_closed).contains("later"));
-    assert_eq!(half_closed.borrow().probes, 1);
+    assert!(is_open(&half_closed) && !is_open(&closed));
+}
+
+/// The values in a topic's first partition.
+fn stored(machine: &mut Machine, topic: &str) -> Vec<String> {
+    let client = connect(
+        machine,
+        &format!("READ {topic}/0 earliest max=1000 as=value\n"),
+    );
+    run(machine, 1000);
+    received(&client).lines().skip(1).map(Into::into).collect()
+}
+
+/// Requests that store the numbers from 0 on in a new topic, mixed with some that must wait.
+/// Returns them with the position at which each append is complete.
+fn script(sim: &Sim, topic: &str) -> (String, Vec<usize>) {
+    let create = format!("CREATE {topic} partitions=24\n");
+    let mut script = sim.pick(&[String::new(), create]);
+    let mut ends = Vec::new();
+    for number in 0..sim.random(1..20) {
+        script += &sim.pick(&[
+            format!("PUT {topic}/0 {number:02}\n"),
+            format!("PRODUCE {topic}/0 -1 2\n{number:02}\n"),
+            format!("TXN BEGIN\nPUT {topic}/0 {number:02}\nTXN COMMIT\n"),
+        ]);
+        ends.push(script.len());
+        script += sim.pick(&["", "", "PING\n", "SYNC\n", "TOPICS\n"]);
+    }
+    (script, ends)
+}
+
+/// The reset that the first response provokes drops the bytes that are still in flight, so the
+/// input can end anywhere.
+#[test]
+fn a_sender_that_closes_early_has_exactly_the_whole_requests_executed_that_arrived() {
+    for seed in 0..if super::is_long() { 200 } else { 6 } {
+        println!("seed {seed}");
+        let sim = Sim::new(seed);
+        sim.bulk_bytes.set(sim.pick(&[None, Some(1), Some(100)]));
+        sim.has_slow_disk.set(sim.one_in(2));
+        let mut machine = Machine::new(&sim);
+        machine.budgets = Some((1 << 20, sim.pick(&[4096, 1 << 16])));
+        machine.start();
+        for topic in ["a", "b", "c", "d"] {
+            let (script, ends) = script(&sim, topic);
+            let client = connect(&machine, &script);
+            client.borrow_mut().splits = sim.one_in(2);
+            client.borrow_mut().client = ClientState::Closed;
+            run(&mut machine, 20_000);
+            assert!(!is_open(&client));
+            let arrived = script.len() - client.borrow().requests.in_flight.len();
+            let whole = 0..ends.partition_point(|&end| end <= arrived);
+            let expected: Vec<_> = whole.map(|number| format!("{number:02}")).collect();
+            assert_eq!(stored(&mut machine, topic), expected, "{script}");
+        }
+    }
+}
+
+#[test]
+fn a_sender_that_has_gone_is_served_up_to_its_first_read() {
+    for read in ["READ t 0", "FETCH t 0", "TAIL t\nSTOP", "TAKE q t"] {
+        let mut machine = start(&Sim::new(0));
+        let waits = "SYNC\n".repeat(5);
+        let client = connect(&machine, &format!("{waits}PUT t a\n{read}\nPUT t b\n"));
+        client.borrow_mut().client = ClientState::Closed;
+        run(&mut machine, 1000);
+        assert!(!is_open(&client));
+        assert_eq!(stored(&mut machine, "t"), ["a"], "{read}");
+    }
+}
+
+#[test]
+fn a_trim_runs_only_if_the_records_before_it_are_delivered() {
+    for (is_alive, expected) in [(true, &[][..]), (false, &["a"])] {
+        let mut machine = start(&Sim::new(0));
+        let client = paused_reader(&mut machine, "READ t 0 wait=60000\nTRIM t 1\n");
+        client.borrow_mut().client = ClientState::HalfClosed;
+        run(&mut machine, 100);
+        request(&mut machine, "PUT t a\n");
+        assert_eq!(stored(&mut machine, "t"), ["a"]);
+        client.borrow_mut().is_window_full = false;
+        client.borrow_mut().is_reset = !is_alive;
+        run(&mut machine, 5000);
+        assert!(!is_open(&client));
+        assert_eq!(stored(&mut machine, "t"), expected);
+    }
+}
+
+#[test]
+fn after_a_reset_writes_run_only_if_the_records_before_them_were_delivered() {
+    for (is_delivered, expected) in [(true, &["a", "b"][..]), (false, &["a"])] {
+        let mut machine = start(&Sim::new(0));
+        let client = connect(&machine, "PUT t a\nREAD t 0\n");
+        client.borrow_mut().is_window_full = !is_delivered;
+        run(&mut machine, 100);
+        client
+            .borrow_mut()
+            .requests
+            .delivered
+            .extend(b"SYNC\nPUT t b\n");
+        client.borrow_mut().is_reset = true;
+        run(&mut machine, 1000);
+        assert_eq!(stored(&mut machine, "t"), expected);
+    }
+}
+
+#[test]
+fn only_the_jobs_that_never_reached_a_worker_are_released_uncounted() {
+    let mut machine = start(&Sim::new(0));
+    request(&mut machine, "PUT t first\nPUT t second\n");
+    let worker = connect(&machine, "TAKE q t\n");
+    run(&mut machine, 100);
+    worker.borrow_mut().is_window_full = true;
+    send(&worker, "TAKE q t\n");
+    run(&mut machine, 100);
+    worker.borrow_mut().is_reset = true;
+    run(&mut machine, 100);
+    let jobs = request(&mut machine, "TAKE q t max=2\n");
+    let fields: Vec<_> = jobs.split(['\n', '\t']).collect();
+    assert_eq!([fields[0], fields[2], fields[7]], ["OK 1", "1", "second"]);
 }
 
 #[test]

@@ -69,8 +69,6 @@ pub(super) struct Pipe {
     pub(super) is_window_full: bool,
     /// Since when the client's machine has not responded. Set it together with a full window.
     pub(super) silent_since: Option<i64>,
-    /// How often the server has probed the client.
-    pub(super) probes: u32,
     /// How many unread bytes of the requests precede an urgent byte.
     urgent_mark: Option<usize>,
     is_eof_delivered: bool,
@@ -143,7 +141,8 @@ pub(super) struct ServerEnd {
 impl Read for ServerEnd {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let mut pipe = self.pipe.borrow_mut();
-        if pipe.is_reset {
+        // As on Linux, the bytes that arrived before a reset stay readable.
+        if pipe.is_reset && pipe.requests.delivered.is_empty() && !pipe.is_eof_delivered {
             return Err(ErrorKind::ConnectionReset.into());
         }
         let limit = buf.len().min(pipe.urgent_mark.unwrap_or(usize::MAX));
@@ -191,13 +190,6 @@ impl Transport for ServerEnd {
 
     fn local_addr(&self) -> Option<SocketAddr> {
         Some(([127, 0, 0, 1], 9092).into())
-    }
-
-    fn probe(&mut self) -> io::Result<()> {
-        let mut pipe = self.pipe.borrow_mut();
-        pipe.probes += 1;
-        pipe.is_reset |= pipe.client == ClientState::Closed;
-        Ok(())
     }
 
     fn silence(&self) -> Duration {

@@ -15,9 +15,20 @@ pub(super) const SUSPEND_CLOCKS: [libc::clockid_t; 2] =
 /// # Errors
 /// What the system says.
 pub fn untaken_bytes(socket: BorrowedFd<'_>) -> io::Result<u64> {
+    queue_bytes(socket, libc::TIOCOUTQ)
+}
+
+/// The part of [`untaken_bytes`] that has not left this machine.
+pub(crate) fn unsent_bytes(socket: BorrowedFd<'_>) -> io::Result<u64> {
+    /// libc's constant has another type than musl's `ioctl` takes.
+    const SIOCOUTQNSD: libc::Ioctl = 0x894B;
+    queue_bytes(socket, SIOCOUTQNSD)
+}
+
+fn queue_bytes(socket: BorrowedFd<'_>, request: libc::Ioctl) -> io::Result<u64> {
     let mut bytes = 0_i32;
-    // SAFETY: the descriptor is borrowed, so open; the pointer is to a live i32, which is what the call fills.
-    checked(unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) })?;
+    // SAFETY: the descriptor is borrowed, so open; the pointer is to a live i32, which is what both requests fill.
+    checked(unsafe { libc::ioctl(socket.as_raw_fd(), request, &raw mut bytes) })?;
     Ok(u64::try_from(bytes).unwrap_or(0))
 }
 

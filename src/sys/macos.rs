@@ -26,6 +26,11 @@ pub fn untaken_bytes(socket: BorrowedFd<'_>) -> io::Result<u64> {
     Ok(u64::try_from(option(socket, libc::SOL_SOCKET, libc::SO_NWRITE)?).unwrap_or(0))
 }
 
+/// macOS does not report the unsent bytes separately.
+pub(crate) fn unsent_bytes(socket: BorrowedFd<'_>) -> io::Result<u64> {
+    untaken_bytes(socket)
+}
+
 /// Always zero: macOS does not report it, so its own retransmission timeout closes the connection.
 ///
 /// # Errors

@@ -13,6 +13,7 @@ mod group;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod producer;
+mod reconnects;
 mod scripted;
 
 use std::time::Duration;

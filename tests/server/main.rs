@@ -9,6 +9,7 @@
 mod addresses;
 mod audit;
 mod clients;
+mod closing;
 mod edge;
 mod full_disk;
 mod groups;

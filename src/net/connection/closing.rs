@@ -13,32 +13,27 @@
 //! | From | To | Function | When |
 //! |---|---|---|---|
 //! | `Open` | `Lingering` | `shut_down` | the last response is sent |
-//! | `Open` | `Dead` | `shut_down` | the same, with nothing to linger for, or after an error |
-//! | `Open` | `Dead` | `detect_closed_peer` | the peer has gone; see below |
+//! | `Open` | `Dead` | `shut_down` | the same, with nothing to linger for, or if the peer has gone |
 //! | `Lingering` | `Dead` | `discard_input` | the peer has sent EOF and has received everything, or the read fails |
-//! | any | `Dead` | `discard_input_and_abort` | lingering is over, or the peer has not logged in |
+//! | any | `Dead` | `discard_input_and_abort` | lingering is over, the peer has not logged in, or it is displaced |
 //! | any | `Dead` | `abort`, `fail` | an error, a reset, a timeout or a limit |
 //!
 //! # When the peer closes first
 //!
-//! Its last requests may still be unread. The first of these cases that applies decides on them:
+//! Its last requests may still be unread, and Linux keeps them readable even after a reset. The
+//! connection tells its session how far the peer has closed, and `session/peer.rs` decides which
+//! requests still run.
 //!
-//! 1. The session needs more bytes. It reads and executes them, and then finds the EOF or the
-//!    reset. An idle stream also reads, but EOF does not end it, so `read_input` then looks for a
-//!    closed peer.
-//! 2. The connection was reset. It ends at once, without them.
-//! 3. The session waits for a wakeup, as a long poll does. A close ends it, without them. That is
-//!    checked at each event, and when the wait begins, after input or after a flush.
-//! 4. The session is busy, or waits for something short such as a flush. It reaches case 1 later.
-//!
-//! A response to a closed peer fails, which also ends the connection. So a client that does not
-//! wait for its responses can lose its last requests, unless they have none, as with `acks=0`.
+//! After a reset or a failed send, a session of the line protocol is *abandoned*: its output is
+//! discarded, and it reads on until its input ends. A Kafka or HTTP connection ends there, unless
+//! it was waiting for bytes. It then executes what it can read before its next response.
 
 use std::io;
 use std::time::Duration;
 
 use crate::fs::Fs;
 use crate::net::transport::Transport;
+use crate::session::PeerSide;
 use crate::session::input::ReadBuffer;
 
 use super::Connection;
@@ -61,10 +56,11 @@ pub(in crate::net) enum Stage {
 }
 
 impl<F: Fs, T: Transport> Connection<F, T> {
-    /// Ends our side of a connection whose output is all sent. It lingers unless the peer has sent
-    /// EOF and has received everything.
+    /// Ends our side of a connection whose output is all sent. It lingers unless the peer has gone,
+    /// or has sent EOF and has received everything.
     pub(in crate::net) fn shut_down(&mut self, now: Duration) {
-        let can_close = self.session.has_peer_eof() && !self.has_undelivered_output();
+        let can_close = self.session.is_abandoned()
+            || self.session.has_peer_eof() && !self.has_undelivered_output();
         self.stage = if can_close || self.socket.inner.shutdown().is_err() {
             Stage::Dead
         } else {
@@ -96,30 +92,38 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         self.abort();
     }
 
-    /// Looks for a closed peer, if the session waits for a wakeup and will not read meanwhile.
-    #[inline]
-    pub(in crate::net) fn check_waiting_peer(&mut self) {
-        if self.session.awaits_wakeup() && !self.session.needs_more_bytes() {
-            self.detect_closed_peer();
+    /// Stops counting a lingering connection against the limits once its output has left. Waiting
+    /// for the acknowledgement, which the peer's machine may delay, could refuse a client that has
+    /// read its last response and connects again.
+    pub(in crate::net) fn exempt_if_sent(&mut self) {
+        self.is_exempt = self.is_exempt || self.socket.inner.unsent_bytes() == 0;
+    }
+
+    /// Notes that the peer receives nothing more.
+    pub(super) fn hang_up(&mut self) {
+        self.readiness.note_hang_up();
+        self.session.note_peer_side(PeerSide::Gone);
+    }
+
+    /// Checks whether the error of a read or send means that the peer has gone.
+    pub(super) fn note_error(&mut self, error: &io::Error) {
+        // A reset that follows the peer's EOF is a broken pipe. Then all its requests have arrived.
+        let is_reset = error.kind() == io::ErrorKind::ConnectionReset;
+        if is_reset && self.peer.ip().is_some() {
+            self.session.note_cut_input();
+        }
+        if is_reset || error.kind() == io::ErrorKind::BrokenPipe {
+            self.hang_up();
         }
     }
 
-    /// Ends the connection if its peer has closed it, for a session that waits for a wakeup. That
-    /// may take for ever, and meanwhile it could be assigned records that nobody reads.
-    ///
-    /// Over TCP, a close looks like the half-close of `printf 'TAIL t\n' | nc`, whose peer still
-    /// reads. Only sending tells them apart, because a closed socket responds with a reset. So
-    /// after the peer's EOF, a connection that waits with nothing to send sends one *probe*, a byte
-    /// of urgent data. That is outside the stream, so the peer's program does not see it. TLS 1.3
-    /// uses a key update instead, and TLS 1.2 has no probe.
-    pub(super) fn detect_closed_peer(&mut self) {
-        if self.readiness.is_hung_up {
-            self.abort();
-        } else if self.session.waits_without_output()
-            && self.readiness.begin_probe()
-            && let Err(error) = self.socket.probe()
-        {
-            self.fail("probing", &error);
+    /// After the peer's EOF, a session that waits with nothing to send cannot tell whether the peer
+    /// has closed. TLS can find that out. Plaintext cannot: a byte of urgent data would, but it
+    /// stalls forwarders that use `splice`, such as Docker's.
+    #[inline]
+    pub(super) fn probe_waiting_peer(&mut self) {
+        if self.session.waits_without_output() && self.readiness.begin_probe() {
+            self.socket.probe();
         }
     }
 

@@ -63,6 +63,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             Stage::Lingering => return self.discard_input(buffer),
             Stage::Dead => return,
         }
+        self.check_delivery();
         // The limit of a read depends on the memory that the connection holds, which changes
         // whenever the session runs.
         let mut needs_recount = false;
@@ -95,15 +96,16 @@ impl<F: Fs, T: Transport> Connection<F, T> {
                 }
                 Ok(ReadOutcome::Eof) => self.session.end_of_input(turn),
                 Ok(ReadOutcome::Nothing) => break,
-                Err(error) => return self.fail("reading", &error),
+                Err(error) => {
+                    self.note_error(&error);
+                    return self.fail("reading", &error);
+                }
             }
             needs_recount = true;
         }
         // A session that has begun a long poll or a stream may not read again for a long time. If
         // the peer's close came with the request, no further event will report it.
-        if self.session.awaits_wakeup() {
-            self.detect_closed_peer();
-        }
+        self.probe_waiting_peer();
     }
 
     /// If the last read has completed a TLS handshake, passes its result to the session. A client
@@ -136,6 +138,9 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 self.readiness.is_readable = false;
+                if self.session.is_abandoned() {
+                    return Ok(ReadOutcome::Eof);
+                }
                 Ok(ReadOutcome::Nothing)
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(ReadOutcome::Nothing),

@@ -19,7 +19,7 @@ mod input;
 mod output;
 
 use crate::fs::Fs;
-use crate::session::Session;
+use crate::session::{PeerSide, Session};
 
 use self::output::ColdWait;
 use super::delivery::Delivery;
@@ -57,6 +57,9 @@ pub(super) struct Connection<F: Fs, T> {
     /// Whether its TAIL or CONSUME gets no records for now, because the peer has too much unread
     /// output or is over its quota (`server/wakeups.rs`).
     pub(super) is_stream_paused: bool,
+    /// Whether the connection limits ignore it: it was refused for exceeding them, or it lingers
+    /// and all its output has left.
+    pub(super) is_exempt: bool,
 }
 
 impl<F: Fs, T: Transport> Connection<F, T> {
@@ -73,6 +76,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             account: Account::default(),
             stall: Stall::default(),
             is_stream_paused: false,
+            is_exempt: false,
         }
     }
 
@@ -81,11 +85,21 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     pub(super) fn handle_event(&mut self, event: Readiness) {
         self.readiness.note_event(event);
         match self.stage {
-            // Its next read finds a close or a reset, after the remaining requests.
-            Stage::Open if self.session.needs_more_bytes() => {}
-            Stage::Open | Stage::Lingering if event.error => self.abort(),
-            Stage::Open => self.check_waiting_peer(),
-            Stage::Lingering | Stage::Dead => {}
+            Stage::Open if event.error || event.write_closed => {
+                self.hang_up();
+                // If it needs bytes, its next read finds the reset, after the remaining requests.
+                let continues = self.session.is_abandoned() || self.session.needs_more_bytes();
+                if event.error && !continues {
+                    self.abort();
+                }
+            }
+            Stage::Open if event.read_closed => {
+                self.session.note_peer_side(PeerSide::HalfClosed);
+                self.probe_waiting_peer();
+            }
+            Stage::Lingering if event.error => self.abort(),
+            Stage::Lingering => self.exempt_if_sent(),
+            Stage::Open | Stage::Dead => {}
         }
     }
 
@@ -99,10 +113,9 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         self.delivery.get_or_insert_default()
     }
 
-    /// Whether it counts against the connection limits. It does not if it is closing, or was
-    /// refused for exceeding those limits.
+    /// Whether it counts against the connection limits.
     pub(super) fn is_active(&self) -> bool {
-        self.stage == Stage::Open && !self.session.is_closing() && !self.session.is_refused()
+        self.stage != Stage::Dead && !self.is_exempt
     }
 }
 

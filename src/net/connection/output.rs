@@ -39,7 +39,9 @@ impl<F: Fs, T: Transport> Connection<F, T> {
         let can_write = || self.readiness.is_writable && !self.session.is_output_delayed();
         match self.stage {
             // TLS still holds ciphertext of earlier output.
-            Stage::Open if self.socket.has_queued_output() => can_write(),
+            Stage::Open if self.socket.has_queued_output() && !self.session.is_abandoned() => {
+                can_write()
+            }
             // Everything is sent, so at most the shutdown is left.
             Stage::Open if self.session.backlog() == 0 => self.session.is_closing(),
             Stage::Open => can_write() && !self.awaits_page_cache(),
@@ -50,9 +52,12 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     /// Sends queued output, as far as the socket, [`WRITE_BUDGET`] and the page cache allow, and
     /// returns why it stopped.
     ///
-    /// A failed send ends the connection. The result is then `Drained`, because nothing is left to
-    /// try again.
+    /// A failed send ends the connection, or abandons its session (`closing.rs`). The result is then
+    /// `Drained`, because nothing is left to try again.
     pub(in crate::net) fn write_output(&mut self, now: Duration) -> Progress {
+        if self.session.is_abandoned() {
+            return self.discard_output();
+        }
         let since = match self.cold.as_deref() {
             Some(&(ColdWait::Sleeping { since } | ColdWait::RetryDue { since })) => since,
             None => now,
@@ -76,10 +81,20 @@ impl<F: Fs, T: Transport> Connection<F, T> {
                         "a log file became shorter while the broker runs; restart the broker, and look for damage with `mini-broker verify`"
                     );
                 }
-                self.fail("sending", &error);
-                Progress::Drained
+                self.note_error(&error);
+                if !self.session.is_abandoned() {
+                    self.fail("sending", &error);
+                }
+                self.discard_output()
             }
         }
+    }
+
+    fn discard_output(&mut self) -> Progress {
+        self.session.outbox().discard();
+        self.session.note_sent();
+        self.cold = None;
+        Progress::Drained
     }
 
     /// Writes the outbox, then the ciphertext that TLS has queued. After the last response, TLS
@@ -104,6 +119,15 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             && let ColdWait::Sleeping { since } = *wait
         {
             *wait = ColdWait::RetryDue { since };
+        }
+    }
+
+    /// Tells the session how much of its output is delivered, if it needs to know.
+    #[inline]
+    pub(in crate::net) fn check_delivery(&mut self) {
+        if self.session.tracks_delivery() {
+            let bytes = self.delivered_bytes();
+            self.session.note_delivered(bytes);
         }
     }
 

@@ -5,7 +5,7 @@
 //!
 //! Most peers close their side after the response, which ends the connection
 //! (`connection/closing.rs`). This file ends the others once they have the response. A peer that
-//! is alive but does not read keeps its connection.
+//! is alive but does not read keeps its connection, which counts against the limits.
 
 use std::time::Duration;
 
@@ -48,6 +48,7 @@ impl Linger {
         now: Duration,
     ) {
         connection.delivery().in_flight_bytes = connection.socket.in_flight_bytes();
+        connection.exempt_if_sent();
         self.checks.push(connection.session.id(), now);
     }
 
@@ -83,11 +84,12 @@ impl Linger {
             let had_time_to_read = was_in_flight == 0;
             if in_flight == 0 && (had_time_to_read || is_stopping) {
                 connection.discard_input_and_abort(buffer);
-                table.reschedule(slot);
             } else {
                 has_progress |= in_flight < was_in_flight;
+                connection.exempt_if_sent();
                 self.checks.push(id, now);
             }
+            table.reschedule(slot);
         }
         has_progress
     }

@@ -78,8 +78,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 && let Some(connection) = self.table.get_mut(slot)
             {
                 connection.session.flushed(&mut turn);
-                // A share fetch begins its long poll only now, and its peer may have gone already.
-                connection.check_waiting_peer();
                 self.table.reschedule(slot);
             }
         }

@@ -3,6 +3,7 @@
 //! This file has its state, and how connections enter and leave it. `turn.rs` has the order of its
 //! work, and the other files have the steps.
 
+mod admission;
 mod budgets;
 mod bulk;
 mod deleted_files;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use crate::api::Now;
 use crate::broker::Broker;
-use crate::clock::Clock;
+use crate::clock::{Clock, Warnings};
 use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
 use crate::protocol::line;
@@ -40,7 +41,7 @@ use self::wakeups::Wakeups;
 use super::connection::Stage;
 use super::delivery::{AutoCommits, Linger, Silence, commit_delivered};
 use super::queues::DelayQueue;
-use super::refused::{Limit, Refused};
+use super::refused::Refused;
 use super::rules::ListenerRules;
 use super::socket::Peer;
 use super::table::Table;
@@ -125,6 +126,8 @@ pub(crate) struct Server<F: Fs, T> {
     linger: Linger,
     /// Disconnects peers whose machines have gone.
     silence: Silence,
+    /// Limits the warnings about writers whose last requests may be lost.
+    cut_writers: Warnings,
     /// Set once the broker has begun to stop.
     stop: Option<Stop>,
 }
@@ -156,6 +159,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             deleted_files: DeletedFiles::new(),
             linger: Linger::new(),
             silence: Silence::new(),
+            cut_writers: Warnings::default(),
             stop: None,
         };
         server.broker.set_max_connections(limits.max_connections);
@@ -193,11 +197,12 @@ impl<F: Fs, T: Transport> Server<F, T> {
         rules: ListenerRules,
         now: Now,
     ) -> usize {
-        let exceeded_limit = self.exceeded_limit(&peer);
+        let exceeded_limit = self.make_room(&peer, now);
         let (slot, connection) = self
             .table
             .insert(transport, peer, self.limits.max_backlog_bytes);
         self.tls.offer_to(connection, rules);
+        connection.is_exempt = exceeded_limit.is_some();
         let (session, peer) = (&mut connection.session, &connection.peer);
         session.set_login_rules(rules.is_login_required, rules.login_scope);
         if let Some(limit) = exceeded_limit {
@@ -215,15 +220,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
         slot
     }
 
-    /// The limit that one more connection from this peer would exceed.
-    fn exceeded_limit(&self, peer: &Peer) -> Option<Limit> {
-        if self.table.active_count() >= self.limits.max_connections {
-            return Some(Limit::Total(self.limits.max_connections));
-        }
-        let (ip, max) = peer.ip().zip(self.max_connections_per_ip)?;
-        (self.table.active_count_from(ip) >= max).then_some(Limit::PerIp(ip, max))
-    }
-
     /// Passes an event to the connection in `slot`, and queues it for what it can now do.
     pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
         if let Some(connection) = self.table.get_mut(slot) {
@@ -239,6 +235,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.table.remove_dead(budget, |mut connection| {
             work::charge(CLOSE_WORK);
             commit_delivered(&mut connection, &mut self.broker, self.now);
+            connection.check_delivery();
+            for receipt in connection.session.jobs_in_flight() {
+                self.broker.release_undelivered(receipt, self.now);
+            }
+            if connection.session.is_cut_writer() && self.cut_writers.is_due(self.now.mono) {
+                log::warn!(
+                    "peer={} closed its connection without reading all replies, so its last requests may be lost; a writer must read its replies, as `nc -N` does",
+                    connection.peer
+                );
+            }
             let id = connection.session.id();
             // This ends its waits, and removes it from its groups.
             self.broker.forget(id);

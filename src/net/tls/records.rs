@@ -192,11 +192,8 @@ impl Records {
         let mut rest = bytes;
         while !rest.is_empty() {
             let room = match self.room(transport) {
-                Err(error)
-                    if error.kind() == io::ErrorKind::WouldBlock && rest.len() < bytes.len() =>
-                {
-                    break;
-                }
+                // The caller must count the bytes that were taken. Its next write gets the error.
+                Err(_) if rest.len() < bytes.len() => break,
                 room => room?,
             };
             let (part, after) = rest.split_at(room.min(rest.len()));

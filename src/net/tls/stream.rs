@@ -186,14 +186,12 @@ impl<T: Transport> Stream<T> {
         }
     }
 
-    /// See [`Transport::probe`]. Under TLS the probe is a key update, because a proxy may inline an urgent byte.
-    pub(in crate::net) fn probe(&mut self) -> io::Result<()> {
-        let Some((tls, _)) = self.tls() else {
-            return self.inner.probe();
-        };
-        // TLS 1.2 has no key update; there, keepalive detects the closed peer.
-        let _ = tls.connection.refresh_traffic_keys();
-        Ok(())
+    /// Under TLS 1.3, queues a key update. The peer's program does not see it, but a closed socket
+    /// responds with a reset. TLS 1.2 and plaintext have no such message.
+    pub(in crate::net) fn probe(&mut self) {
+        if let Some((tls, _)) = self.tls() {
+            let _ = tls.connection.refresh_traffic_keys();
+        }
     }
 }
 

@@ -242,6 +242,30 @@ fn requests_in_pieces_of_any_size_are_served_up_to_close_notify() {
 }
 
 #[test]
+fn a_waiting_peer_gets_a_key_update_after_its_eof() {
+    let mut world = World::new(Plaintext::Any);
+    let mut client = world.connect(LOCAL);
+    client
+        .tls
+        .writer()
+        .write_all(b"CREATE t\nTAIL t\n")
+        .unwrap();
+    for _ in 0..5 {
+        world.exchange(&mut client, SEND_BUFFER_BYTES);
+    }
+    assert!(client.wire.in_flight.borrow().is_empty());
+    let eof = Readiness {
+        read_closed: true,
+        ..Readiness::default()
+    };
+    world.server.notify(client.slot, eof);
+    world.run();
+    assert!(!client.wire.in_flight.borrow().is_empty());
+    world.exchange(&mut client, SEND_BUFFER_BYTES);
+    assert_eq!(client.received, b"OK\nOK 0\n");
+}
+
+#[test]
 fn auto_ack_commits_only_records_that_the_peer_can_decrypt() {
     const RECORDS: usize = 300;
     let mut world = World::new(Plaintext::Local);

@@ -123,7 +123,7 @@ impl<F: Fs> Pending<F, Client> for Making<F> {
             };
             self.awaits_topic = result.is_none();
             let Some(result) = result else {
-                return Step::Continue(self, Event::Wakeup);
+                return Step::Continue(self, Event::Completion);
             };
             self.results
                 .push(result.map(|()| wanted.partitions(caller)));

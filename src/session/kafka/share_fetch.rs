@@ -122,7 +122,11 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
             }
             // It reads in this turn, but within the budget of waiting readers.
             context.caller.own_connection().wake_self();
-            return Step::Continue(self, Event::Wakeup);
+            let event = match self.fetch {
+                Some(_) => Event::Wakeup,
+                None => Event::Completion,
+            };
+            return Step::Continue(self, event);
         }
         if !self.try_fetch(&mut context.caller, &context.client.quota_id) {
             return Step::Continue(self, Event::Wakeup);

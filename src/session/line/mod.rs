@@ -23,9 +23,10 @@ use crate::protocol::line::{Limits, LineCodec, LineRequest, Parsed, TxnRequest};
 use crate::work;
 
 use self::appends::Unflushed;
+use self::queue::JobsInFlight;
 use self::reads::Parked;
 use self::stream::{Receipt, Stream};
-use super::request::{Decoded, Event, Growth, Profile, Protocol};
+use super::request::{Decoded, Event, Growth, Profile, Protocol, Reading};
 use super::{Shared, request};
 
 pub(super) use self::stream::TailLines;
@@ -43,6 +44,7 @@ pub(crate) struct Client {
     stream: Option<Box<Stream>>,
     /// In the order in which they are sent.
     receipts: VecDeque<Receipt>,
+    pub(super) jobs_in_flight: JobsInFlight,
     /// Between the two `SCRAM` requests.
     scram: Option<Box<ScramServer>>,
     /// Whether the append at the front of the input has started the creation of its topic.
@@ -67,6 +69,7 @@ impl Client {
             unflushed: Vec::new(),
             stream: None,
             receipts: VecDeque::new(),
+            jobs_in_flight: JobsInFlight::default(),
             scram: None,
             creates_topic: false,
             in_transaction: false,
@@ -81,7 +84,9 @@ impl Client {
     #[inline]
     fn profile(&self, request: &LineRequest<'_>) -> Profile {
         let other = |growth| Profile::new(Asked::LineOther, growth);
-        let read = Profile::new(Asked::LineRead, Growth::Bounded).with_quota(Direction::Consume);
+        let read = Profile::new(Asked::LineRead, Growth::Bounded)
+            .with_quota(Direction::Consume)
+            .with_reading(Reading::Reads);
         // Pipelined commits and acknowledgements share a sync, but wait for earlier appends, which may be the results of their records.
         let commit = |shares_flush| Profile {
             shares_flush,
@@ -94,13 +99,23 @@ impl Client {
                     .sharing_flush()
                     .with_quota(Direction::Produce)
             }
-            LineRequest::Api(Request::Ack { .. }) => commit(self.codec.is_consuming()),
+            LineRequest::Api(Request::Ack { .. }) => {
+                commit(self.codec.is_consuming()).with_reading(Reading::Unaffected)
+            }
             LineRequest::Api(Request::Commit { .. }) => {
                 commit(!self.in_transaction && follows_commit())
             }
-            LineRequest::Acknowledge(..) => commit(follows_commit()),
+            LineRequest::Acknowledge(..) => {
+                commit(follows_commit()).with_reading(Reading::Unaffected)
+            }
             LineRequest::Api(Request::Read { .. } | Request::Fetch { .. }) => read.independent(),
             LineRequest::Api(Request::Explain(..)) | LineRequest::Take(_) => read,
+            LineRequest::Api(Request::Tail(_) | Request::Consume(_)) => {
+                other(Growth::Bounded).with_reading(Reading::Reads)
+            }
+            LineRequest::Api(Request::Stop) | LineRequest::Stop => {
+                other(Growth::Bounded).with_reading(Reading::Unaffected)
+            }
             LineRequest::Api(
                 Request::Topics
                 | Request::Segments(_)
@@ -158,6 +173,7 @@ impl Protocol for Client {
             Line::Reply | Line::Skip => Profile {
                 // A malformed line aborts the connection's transaction.
                 is_independent: !self.in_transaction,
+                reading: Reading::Unaffected,
                 ..Profile::new(Asked::LineOther, Growth::Bounded).sharing_flush()
             },
         };

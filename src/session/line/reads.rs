@@ -123,7 +123,17 @@ impl Parked {
     }
 
     pub(super) fn wait<F: Fs>(self) -> Step<F> {
-        Step::Continue(Box::new(self), Event::Wakeup)
+        let event = self.event();
+        Step::Continue(Box::new(self), event)
+    }
+
+    /// Only a read has a source.
+    fn event(&self) -> Event {
+        if self.source.topic.is_some() {
+            Event::Wakeup
+        } else {
+            Event::Completion
+        }
     }
 
     pub(super) fn add_part(&mut self, partition: u32, records: &Records, client: &Client) {
@@ -143,7 +153,10 @@ impl<F: Fs> Pending<F, Client> for Parked {
                         return Step::Continue(self, Event::NextTurn);
                     }
                 }
-                Resumed::Event(_) | Resumed::Waiting => return Step::Continue(self, Event::Wakeup),
+                Resumed::Event(_) | Resumed::Waiting => {
+                    let event = self.event();
+                    return Step::Continue(self, event);
+                }
             }
         };
         if let Response::Records {

@@ -1,10 +1,11 @@
-//! A peer that closes a Unix socket, which reports both directions as closed at once.
+//! A peer that closes. A Unix socket then reports both directions as closed, and TCP only an EOF.
 
 use super::*;
 use crate::protocol::wire::client::decode_response;
 use crate::protocol::wire::messages::share_groups::{
     AcknowledgementBatch, ShareFetchRequest, ShareGroupHeartbeatRequest, SharePartition, ShareTopic,
 };
+use crate::protocol::wire::messages::topics::{CreatableTopic, CreateTopicsRequest};
 
 fn hang_up(rig: &mut Rig, client: &Client) {
     let hang_up = Readiness {
@@ -15,6 +16,50 @@ fn hang_up(rig: &mut Rig, client: &Client) {
         ..Readiness::default()
     };
     rig.server.notify(client.slot, hang_up);
+}
+
+fn send_eof(rig: &mut Rig, client: &Client) {
+    let eof = Readiness {
+        readable: true,
+        read_closed: true,
+        ..Readiness::default()
+    };
+    rig.server.notify(client.slot, eof);
+}
+
+#[test]
+fn eof_ends_a_waiting_kafka_fetch_after_the_responses_before_it() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t\n");
+    let mut fetch = super::fetch::request(0, &[(0, 1)]);
+    fetch.max_wait_ms = 30_000;
+    let client = rig.connect([produce(1, 10), encoded(&fetch, 12)].concat());
+    send_eof(&mut rig, &client);
+    rig.settle();
+    client.frame();
+    let connection = rig.server.table.get(client.slot).unwrap();
+    assert_eq!(connection.stage, Stage::Lingering);
+    assert_eq!(rig.lines("PUT t next\n"), "OK 0 1\n");
+}
+
+#[test]
+fn eof_does_not_end_the_creation_of_kafka_topics() {
+    let mut rig = Rig::new();
+    let topic = |name| CreatableTopic {
+        name,
+        num_partitions: 24,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: vec![topic("a"), topic("b")],
+        ..CreateTopicsRequest::default()
+    };
+    let client = rig.connect(encoded(&request, 5));
+    send_eof(&mut rig, &client);
+    rig.pass_seconds(1);
+    client.frame();
+    assert!(rig.lines("OFFSETS b\n").starts_with("OK 24\n"));
 }
 
 #[test]
@@ -57,7 +102,12 @@ fn a_hang_up_ends_a_stream_at_once() {
 }
 
 #[test]
-fn a_hang_up_ends_a_long_poll_that_begins_after_a_flush() {
+fn a_close_ends_a_long_poll_that_begins_after_a_flush() {
+    close_during_share_fetch(hang_up);
+    close_during_share_fetch(send_eof);
+}
+
+fn close_during_share_fetch(close: fn(&mut Rig, &Client)) {
     type Joined<'a> = <ShareGroupHeartbeatRequest<'a> as ApiRequest>::Response<'a>;
     let mut rig = Rig::new();
     rig.lines("PUT t job\nQUEUE q share.auto.offset.reset=earliest\n");
@@ -99,7 +149,7 @@ fn a_hang_up_ends_a_long_poll_that_begins_after_a_flush() {
         };
         rig.send(&worker, encoded(&fetch, 1));
     }
-    hang_up(&mut rig, &worker);
-    rig.settle();
+    close(&mut rig, &worker);
+    rig.pass_seconds(5);
     assert!(worker.is_closed());
 }

@@ -116,7 +116,7 @@ fn change<F: Fs>(
     Ok(context.in_steps(move |context| {
         match is_parked.then(|| context.caller.own_read().resume()) {
             Some(Resumed::Reply(Response::Error(error))) => Err(error.into()),
-            Some(Resumed::Waiting) => Ok(Continue(Event::Wakeup)),
+            Some(Resumed::Waiting) => Ok(Continue(Event::Completion)),
             _ => Ok(Break(object(|_| {}))),
         }
     }))

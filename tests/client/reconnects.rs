@@ -1,0 +1,89 @@
+//! A producer that connects again while the broker still executes the requests of its old
+//! connection.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use mini_broker::client::{Message, Producer, ProducerOptions};
+use socket2::SockRef;
+
+use crate::harness::Server;
+use crate::values;
+
+fn forward(from: &TcpStream, to: &TcpStream) -> JoinHandle<()> {
+    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+    thread::spawn(move || _ = io::copy(&mut from, &mut to))
+}
+
+/// Relays two connections, and resets the first when it has passed `marker` on.
+fn relay(listener: &TcpListener, broker: SocketAddr, marker: &str) {
+    let connect = || {
+        let (client, _) = listener.accept().unwrap();
+        let upstream = TcpStream::connect(broker).unwrap();
+        upstream.set_nodelay(true).unwrap();
+        let responses = forward(&upstream, &client);
+        (client, upstream, responses)
+    };
+    let (mut client, mut upstream, responses) = connect();
+    let (mut requests, mut buffer) = (String::new(), [0; 65536]);
+    while !requests.contains(marker) {
+        let len = client.read(&mut buffer).unwrap();
+        assert!(len > 0, "the producer has closed its connection");
+        upstream.write_all(&buffer[..len]).unwrap();
+        requests += &String::from_utf8_lossy(&buffer[..len]);
+    }
+    upstream.shutdown(Shutdown::Read).unwrap();
+    responses.join().unwrap();
+    SockRef::from(&upstream)
+        .set_linger(Some(Duration::ZERO))
+        .unwrap();
+    drop((client, upstream));
+
+    let (client, upstream, _) = connect();
+    forward(&client, &upstream);
+}
+
+#[test]
+fn a_request_of_a_lost_connection_is_not_stored_after_a_newer_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir.path().join("data"), &["--fsync", "never"]);
+    let mut admin = server.client();
+    assert_eq!(admin.ask("CREATE t partitions=2"), "OK");
+    // The quota holds the requests in the broker.
+    admin.list("SECURITY quota default - producer_byte_rate 10000");
+    let debt = format!("PUT other {}", "x".repeat(20_000));
+    assert_eq!(admin.ask(&debt), "OK 0 0");
+
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let broker = server.address;
+    let relay = thread::spawn(move || relay(&listener, broker, "old\n"));
+    let options = ProducerOptions {
+        batch_bytes: 1000,
+        in_flight: 10,
+        backoff: Duration::from_millis(5),
+        ..ProducerOptions::default()
+    };
+    let producer = Producer::with_options(&address, options).unwrap();
+    let send = |partition, name: &str| {
+        let value = format!("{name:>2000}");
+        let message = Message::to("t").partition(partition).value(&value);
+        producer.send(&message).unwrap();
+    };
+    for name in ["1", "2", "3", "4", "5", "6"] {
+        send(0, name);
+    }
+    send(1, "old");
+    relay.join().unwrap();
+    send(1, "new");
+    producer.close().unwrap();
+
+    let names = |partition| -> Vec<String> {
+        let values = values(&broker.to_string(), "t", partition);
+        values.iter().map(|value| value.trim().into()).collect()
+    };
+    assert_eq!(names(1), ["old", "old", "new"]);
+    assert_eq!(names(0).last().unwrap(), "6");
+}
