@@ -533,9 +533,6 @@ impl<F: Fs> Session<F> {
         let output = context.out.len() - backlog;
         context.charge_step(used, output);
         carried.update(&context);
-        if carried.profile.reading == Reading::Reads && output > 0 {
-            self.peer.records_end = self.outbox.sent_total() + self.outbox.len();
-        }
         if matches!(step, Step::Done | Step::Merged) || matches!(step, Step::Close) && output > 0 {
             turn.gate
                 .count_answers(carried.profile.counted_as, carried.responses);
@@ -554,6 +551,11 @@ impl<F: Fs> Session<F> {
         carried: Carried<P>,
     ) {
         self.flow.is_full |= self.outbox.len() > self.backlog_max();
+        if carried.profile.reading == Reading::Reads {
+            let end = self.outbox.sent_total() + self.outbox.len();
+            // The output may have been discarded since an earlier read.
+            self.peer.records_end = self.peer.records_end.max(end);
+        }
         match step {
             Step::Done => {}
             Step::Merged => self.unflushed += u64::from(carried.responses),

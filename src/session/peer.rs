@@ -7,8 +7,9 @@
 //! |---|---|---|
 //! | a long poll or a TAIL | continues, except in Kafka's protocol | ends the session |
 //! | a line that reads records | runs | ends the session |
-//! | a line after undelivered records | waits for their delivery, unless it appends | ends the session |
-//! | an acknowledgement, or any other line | runs | runs, and its response is discarded |
+//! | TRIM, DELETE, ALTER or COMMIT after undelivered records | waits for their delivery | ends the session |
+//! | another line after them, except an acknowledgement | runs | ends the session |
+//! | any other line | runs | runs, and its response is discarded |
 //!
 //! So a script that never reads has its writes stored, but a TRIM or COMMIT does not pass records
 //! that its sender never got. Kafka and HTTP clients repeat their requests after a reset, so their
@@ -66,7 +67,7 @@ impl PeerState {
         let must_end = self.is_gone()
             && match profile.reading {
                 Reading::Reads => true,
-                Reading::MayDepend => self.has_undelivered_records(),
+                Reading::Discards | Reading::Other => self.has_undelivered_records(),
                 Reading::Unaffected => false,
             };
         self.is_input_cut |= must_end;
@@ -82,9 +83,7 @@ impl PeerState {
     /// Whether the request must wait until the peer has got the records of earlier ones.
     #[inline]
     pub(super) fn must_await_delivery(&self, profile: Profile) -> bool {
-        self.has_undelivered_records()
-            && profile.reading == Reading::MayDepend
-            && profile.counted_as != Asked::LineAppend
+        self.has_undelivered_records() && profile.reading == Reading::Discards
     }
 }
 

@@ -159,8 +159,9 @@ pub(super) enum Growth {
 pub(super) enum Reading {
     /// It reads or takes records.
     Reads,
-    /// Its sender may assume that the records of earlier requests have arrived, as a TRIM does.
-    MayDepend,
+    /// It deletes or skips records, so its sender may rely on having received them.
+    Discards,
+    Other,
     /// It changes nothing, or acknowledges particular records that the peer has received.
     Unaffected,
 }
@@ -173,7 +174,7 @@ impl Profile {
             is_independent: false,
             is_lookup: false,
             growth,
-            reading: Reading::MayDepend,
+            reading: Reading::Other,
             quota: None,
         }
     }

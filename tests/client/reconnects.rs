@@ -3,46 +3,43 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
 use mini_broker::client::{Message, Producer, ProducerOptions};
 use socket2::SockRef;
 
 use crate::harness::Server;
-use crate::values;
+use crate::{PATIENCE, values};
 
-fn forward(from: &TcpStream, to: &TcpStream) -> JoinHandle<()> {
-    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-    thread::spawn(move || _ = io::copy(&mut from, &mut to))
-}
-
-/// Relays two connections, and resets the first when it has passed `marker` on.
-fn relay(listener: &TcpListener, broker: SocketAddr, marker: &str) {
-    let connect = || {
-        let (client, _) = listener.accept().unwrap();
-        let upstream = TcpStream::connect(broker).unwrap();
-        upstream.set_nodelay(true).unwrap();
-        let responses = forward(&upstream, &client);
-        (client, upstream, responses)
-    };
-    let (mut client, mut upstream, responses) = connect();
-    let (mut requests, mut buffer) = (String::new(), [0; 65536]);
-    while !requests.contains(marker) {
-        let len = client.read(&mut buffer).unwrap();
-        assert!(len > 0, "the producer has closed its connection");
+/// Relays one connection. If `reset` still has a sender when `marker` has been passed on, it resets
+/// the connection, and reports that.
+fn relay(
+    mut client: TcpStream,
+    broker: SocketAddr,
+    marker: &str,
+    reset: &Mutex<Option<Sender<()>>>,
+) {
+    let mut upstream = TcpStream::connect(broker).unwrap();
+    upstream.set_nodelay(true).unwrap();
+    let (mut from, mut to) = (upstream.try_clone().unwrap(), client.try_clone().unwrap());
+    let responses = thread::spawn(move || _ = io::copy(&mut from, &mut to));
+    let (mut requests, mut buffer) = (String::new(), [0; 4096]);
+    while let Ok(len @ 1..) = client.read(&mut buffer) {
         upstream.write_all(&buffer[..len]).unwrap();
         requests += &String::from_utf8_lossy(&buffer[..len]);
+        if requests.contains(marker)
+            && let Some(report) = reset.lock().unwrap().take()
+        {
+            upstream.shutdown(Shutdown::Read).unwrap();
+            responses.join().unwrap();
+            let socket = SockRef::from(&upstream);
+            socket.set_linger(Some(Duration::ZERO)).unwrap();
+            return report.send(()).unwrap();
+        }
     }
-    upstream.shutdown(Shutdown::Read).unwrap();
-    responses.join().unwrap();
-    SockRef::from(&upstream)
-        .set_linger(Some(Duration::ZERO))
-        .unwrap();
-    drop((client, upstream));
-
-    let (client, upstream, _) = connect();
-    forward(&client, &upstream);
 }
 
 #[test]
@@ -59,7 +56,14 @@ fn a_request_of_a_lost_connection_is_not_stored_after_a_newer_record() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let broker = server.address;
-    let relay = thread::spawn(move || relay(&listener, broker, "old\n"));
+    let (report, was_reset) = mpsc::channel();
+    let reset = Arc::new(Mutex::new(Some(report)));
+    thread::spawn(move || {
+        for client in listener.incoming() {
+            let reset = Arc::clone(&reset);
+            thread::spawn(move || relay(client.unwrap(), broker, "old\n", &reset));
+        }
+    });
     let options = ProducerOptions {
         batch_bytes: 1000,
         in_flight: 10,
@@ -76,7 +80,7 @@ fn a_request_of_a_lost_connection_is_not_stored_after_a_newer_record() {
         send(0, name);
     }
     send(1, "old");
-    relay.join().unwrap();
+    was_reset.recv_timeout(PATIENCE).unwrap();
     send(1, "new");
     producer.close().unwrap();
 

@@ -201,7 +201,7 @@ fn a_reader_that_goes_away_is_forgotten() {
     client.ask("CREATE t");
     let tcp = server.address.to_string();
     for address in [&unix, &tcp] {
-        for request in ["TAIL t\n", "READ t 0 wait=1000000\n"] {
+        for request in ["TAIL t\n", "READ t latest wait=1000000\n"] {
             let mut reader = Client::connect(address);
             reader.send(request);
             if request.starts_with("TAIL") {
@@ -211,6 +211,10 @@ fn a_reader_that_goes_away_is_forgotten() {
             let connections = || Client::connect(&unix).ask_stat("connections");
             while connections() < 3 {}
             drop(reader);
+            if address == &tcp {
+                // Over TCP, only a send tells a close from a half-close.
+                client.ask("PUT t x");
+            }
             while connections() > 2 {}
         }
     }

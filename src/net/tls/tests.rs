@@ -60,6 +60,10 @@ impl Transport for Wire {
         self.in_flight.borrow().len() as u64
     }
 
+    fn unsent_bytes(&self) -> u64 {
+        0
+    }
+
     fn shutdown(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -87,6 +87,7 @@ impl Client {
         let read = Profile::new(Asked::LineRead, Growth::Bounded)
             .with_quota(Direction::Consume)
             .with_reading(Reading::Reads);
+        let discard = other(Growth::Bounded).with_reading(Reading::Discards);
         // Pipelined commits and acknowledgements share a sync, but wait for earlier appends, which may be the results of their records.
         let commit = |shares_flush| Profile {
             shares_flush,
@@ -103,7 +104,7 @@ impl Client {
                 commit(self.codec.is_consuming()).with_reading(Reading::Unaffected)
             }
             LineRequest::Api(Request::Commit { .. }) => {
-                commit(!self.in_transaction && follows_commit())
+                commit(!self.in_transaction && follows_commit()).with_reading(Reading::Discards)
             }
             LineRequest::Acknowledge(..) => {
                 commit(follows_commit()).with_reading(Reading::Unaffected)
@@ -135,7 +136,8 @@ impl Client {
             LineRequest::Api(Request::Describe(_)) | LineRequest::Why(_) => {
                 other(Growth::Contents).lookup()
             }
-            LineRequest::Api(Request::Delete(_)) => other(Growth::Bounded).lookup(),
+            LineRequest::Api(Request::Delete(_)) => discard.lookup(),
+            LineRequest::Api(Request::Trim(..) | Request::Alter { .. }) => discard,
             _ => other(Growth::Bounded),
         }
     }

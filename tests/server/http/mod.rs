@@ -101,7 +101,8 @@ fn the_end_of_input_closes_behind_the_answers_and_a_client_that_left_waits_for_n
             .find(|row| row.starts_with("connections\t"))
     };
     while connections(&mut writer).as_deref() != Some("connections\t1") {
-        std::thread::yield_now();
+        // Only a send tells a close from a half-close.
+        writer.ask("PUT t y");
     }
 }
 
