@@ -321,8 +321,8 @@ impl<F: Fs> EventLoop<F> {
             || server.connection_count() == 0 || server.can_displace(),
         );
         while let Some((mut socket, peer, rules)) = listener.accept(now.mono) {
-            if uses_reserve {
-                server.displace(None, now);
+            if uses_reserve && !server.free_descriptor(&peer, now) {
+                continue;
             }
             match socket.register(self.poll.registry(), Token(server.next_slot())) {
                 Ok(()) => _ = server.connect(socket, peer, rules, now),

@@ -372,7 +372,7 @@ impl<F: Fs> Session<F> {
     /// Runs the requests that it has already received, or continues one that ran out of work
     /// budget.
     pub(crate) fn run_buffered(&mut self, turn: &mut Turn<'_, F>) {
-        self.end_futile_wait();
+        self.end_futile_wait(&mut turn.gate);
         self.run(Trigger::Input, turn);
     }
 
@@ -415,7 +415,7 @@ impl<F: Fs> Session<F> {
 
     #[inline]
     fn clean_up(&mut self, gate: &mut Gate<'_, F>) {
-        self.end_futile_wait();
+        self.end_futile_wait(gate);
         self.update_login_state(gate);
         if self.is_unauthenticated || self.is_finished {
             self.limit_or_close(gate);

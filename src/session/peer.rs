@@ -5,7 +5,7 @@
 //!
 //! | | Half-closed | Gone |
 //! |---|---|---|
-//! | a long poll or a TAIL | continues, except in Kafka's protocol | ends the session |
+//! | a long poll or a TAIL | continues, with the exceptions of `has_futile_wait` | ends the session |
 //! | a line that reads records | runs | ends the session |
 //! | TRIM, DELETE, ALTER or COMMIT after undelivered records | waits for their delivery | ends the session |
 //! | another line after them, except an acknowledgement | runs | ends the session |
@@ -17,6 +17,7 @@
 
 use crate::api::Asked;
 use crate::api::share::Receipt;
+use crate::broker::Gate;
 use crate::fs::Fs;
 
 use super::Session;
@@ -141,22 +142,37 @@ impl<F: Fs> Session<F> {
         self.awaits == Some(Event::Wakeup) && !self.is_finished && !self.is_streaming()
     }
 
-    /// Whether it has a long poll whose response nobody would read. Kafka clients never half-close,
-    /// and a dead one must not be assigned records or partitions.
+    /// Whether it has a long poll that must end because its peer has closed, or may have.
+    ///
+    /// Kafka clients never half-close, and a dead one must not be assigned records or partitions.
+    /// A text client must not keep jobs or a transaction that others wait for.
     #[inline]
     pub(super) fn has_futile_wait(&self) -> bool {
         let has_closed = match self.peer.side {
             PeerSide::Open => false,
-            PeerSide::HalfClosed => matches!(self.speaks, Speaks::Kafka(_)),
+            PeerSide::HalfClosed => match &self.speaks {
+                Speaks::Kafka(_) => true,
+                Speaks::Lines(requests) => requests.client.blocks_others(),
+                Speaks::Http(_) | Speaks::Unknown(_) => false,
+            },
             PeerSide::Gone => true,
         };
         has_closed && self.is_long_polling()
     }
 
     #[inline]
-    pub(super) fn end_futile_wait(&mut self) {
-        if self.has_futile_wait() {
-            self.peer.is_input_cut |= self.has_further_lines();
+    pub(super) fn end_futile_wait(&mut self, gate: &mut Gate<'_, F>) {
+        if !self.has_futile_wait() {
+            return;
+        }
+        if self.lines().is_some() && !self.peer.is_gone() {
+            // It may still read, so it gets the response of a timeout.
+            gate.caller(&mut self.identity)
+                .own_connection()
+                .expire_wait();
+            self.awaits = Some(Event::Completion);
+        } else {
+            self.peer.is_input_cut |= !self.input.is_empty();
             self.finish();
         }
     }
@@ -170,13 +186,7 @@ impl<F: Fs> Session<F> {
             && if self.is_streaming() {
                 self.has_peer_eof
             } else {
-                self.is_long_polling() && !self.has_further_lines()
+                self.is_long_polling()
             }
-    }
-
-    /// Whether it holds requests after its long poll, other than a QUIT.
-    fn has_further_lines(&self) -> bool {
-        let rest = self.input.pending().trim_ascii();
-        self.lines().is_some() && !rest.is_empty() && !rest.eq_ignore_ascii_case(b"QUIT")
     }
 }

@@ -48,10 +48,11 @@ fn a_request_of_a_lost_connection_is_not_stored_after_a_newer_record() {
     let server = Server::start(&dir.path().join("data"), &["--fsync", "never"]);
     let mut admin = server.client();
     assert_eq!(admin.ask("CREATE t partitions=2"), "OK");
-    // The quota holds the requests in the broker.
+    // Beyond its burst of ten seconds, the quota holds the requests in the broker.
     admin.list("SECURITY quota default - producer_byte_rate 10000");
-    let debt = format!("PUT other {}", "x".repeat(20_000));
+    let debt = format!("PUT other {}", "x".repeat(60_000));
     assert_eq!(admin.ask(&debt), "OK 0 0");
+    assert_eq!(admin.ask(&debt), "OK 0 1");
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();

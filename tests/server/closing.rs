@@ -121,6 +121,34 @@ fn a_killed_workers_waiting_take_uses_no_delivery() {
 }
 
 #[test]
+fn a_job_counts_if_its_worker_resets_the_connection_after_the_reply() {
+    let (_dir, server) = start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("PUT t job"), "OK 0 0");
+    let mut worker = server.client();
+    // After a few exchanges, the worker's machine delays its acknowledgements.
+    catch_up(&mut worker);
+    worker.send("TAKE q t on_close=release\n");
+    worker.stream().peek(&mut [0]).unwrap();
+    drop(worker);
+    let (_, jobs) = client.list("TAKE q t wait=20000");
+    assert_eq!(jobs[0].split('\t').nth(1), Some("2"));
+}
+
+#[test]
+fn eof_ends_the_wait_of_a_connection_that_holds_jobs_or_a_transaction() {
+    let (_dir, server) = start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("PUT t job"), "OK 0 0");
+    let take = "TAKE q t on_close=release lock=600000 wait=600000\n";
+    let replies = half_closed(&server, &take.repeat(2)).rest();
+    assert!(replies.ends_with("\tjob\nOK 0\n"), "{replies}");
+    assert_eq!(client.list("TAKE q t wait=20000").0, "OK 1");
+    let requests = "TXN BEGIN timeout=600000\nREAD t 1 wait=600000\n";
+    assert_eq!(half_closed(&server, requests).rest(), "OK\nOK 0 1 1\n");
+}
+
+#[test]
 fn a_job_that_a_half_closed_worker_got_stays_locked() {
     let (_dir, server) = start(&[]);
     let mut client = server.client();
@@ -137,17 +165,13 @@ fn a_job_that_a_half_closed_worker_got_stays_locked() {
 
 #[test]
 fn a_new_client_displaces_the_oldest_half_closed_connection_that_only_waits() {
-    let (_dir, server) = start(&["--max-connections", "5"]);
+    let (_dir, server) = start(&["--max-connections", "4"]);
     let mut writer = server.client();
     assert_eq!(writer.ask("CREATE t"), "OK");
     let mut open = server.client();
     assert_eq!(open.ask("TAIL t"), "OK 0");
-    let requests = [
-        "READ t 0 wait=60000\nPUT t kept\n",
-        "TAIL t\n",
-        "READ t 0 wait=60000\nQUIT\n",
-    ];
-    let [mut busy, mut tail, mut poll] = requests.map(|requests| {
+    let requests = ["TAIL t\n", "READ t 0 wait=60000\nPING\n"];
+    let [mut tail, mut poll] = requests.map(|requests| {
         let client = half_closed(&server, requests);
         catch_up(&mut writer);
         client
@@ -164,7 +188,6 @@ fn a_new_client_displaces_the_oldest_half_closed_connection_that_only_waits() {
     assert!(server.client().ask("PING").starts_with(REFUSED));
     assert_eq!(writer.ask("PUT t x"), "OK 0 0");
     assert!(open.line().ends_with("\tx"));
-    assert!(busy.rest().ends_with("\tx\nOK 0 1\n"));
 }
 
 /// A client with a small receive buffer, from that loopback address.

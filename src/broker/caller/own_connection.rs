@@ -45,8 +45,9 @@ impl<'a, F: Fs> OwnConnection<'a, F> {
         waiters.wake_one(self.id);
     }
 
-    /// Completes a waiting fetch in this turn, which checks its permissions again.
+    /// Completes a waiting read or TAKE in this turn. A fetch checks its permissions again.
     pub(crate) fn expire_wait(self) {
+        self.broker.groups.shares.end_take(self.id);
         let waiters = &mut self.broker.store.readers.waiters;
         waiters.set_deadline(self.id, Some(self.now.mono));
     }

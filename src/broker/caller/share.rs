@@ -61,6 +61,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn poll_take(&mut self) -> Result<Option<Jobs>, RequestError> {
         let (reader, now) = (self.reader(), self.now());
         let Some(take) = self.pending_take() else {
+            self.own_connection().stop();
             return Ok(Some(Jobs::default()));
         };
         let jobs = self

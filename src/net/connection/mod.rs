@@ -60,6 +60,8 @@ pub(super) struct Connection<F: Fs, T> {
     /// Whether the connection limits ignore it: it was refused for exceeding them, or it lingers
     /// and all its output has left.
     pub(super) is_exempt: bool,
+    /// Whether the peer's EOF was reported before any reset.
+    was_half_closed: bool,
 }
 
 impl<F: Fs, T: Transport> Connection<F, T> {
@@ -77,6 +79,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             stall: Stall::default(),
             is_stream_paused: false,
             is_exempt: false,
+            was_half_closed: false,
         }
     }
 
@@ -94,6 +97,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
                 }
             }
             Stage::Open if event.read_closed => {
+                self.was_half_closed = true;
                 self.session.note_peer_side(PeerSide::HalfClosed);
                 self.probe_waiting_peer();
             }

@@ -124,11 +124,27 @@ impl<F: Fs, T: Transport> Connection<F, T> {
 
     /// Tells the session how much of its output is delivered, if it needs to know.
     #[inline]
-    pub(in crate::net) fn check_delivery(&mut self) {
+    pub(super) fn check_delivery(&mut self) {
         if self.session.tracks_delivery() {
             let bytes = self.delivered_bytes();
             self.session.note_delivered(bytes);
         }
+    }
+
+    /// The last [`Self::check_delivery`]. A peer that reads a response and closes with other bytes
+    /// unread sends a reset, which can overtake its acknowledgement. So without an earlier EOF,
+    /// output that has all left this machine counts as delivered.
+    pub(in crate::net) fn check_final_delivery(&mut self) {
+        if !self.session.tracks_delivery() {
+            return;
+        }
+        let is_sent = !self.socket.has_queued_output() && self.socket.inner.unsent_bytes() == 0;
+        let bytes = if is_sent && !self.was_half_closed {
+            self.session.outbox().sent_total()
+        } else {
+            self.delivered_bytes()
+        };
+        self.session.note_delivered(bytes);
     }
 
     /// How many bytes of all its output have reached the peer's machine.

@@ -19,8 +19,7 @@ const DISPLACED: &str = "the broker is at a connection limit, and gave the place
 impl<F: Fs, T: Transport> Server<F, T> {
     /// Makes room for one more connection from this peer, or returns the limit that it exceeds.
     pub(super) fn make_room(&mut self, peer: &Peer, now: Now) -> Option<Limit> {
-        if let Some((ip, max)) = peer.ip().zip(self.max_connections_per_ip)
-            && self.table.active_count_from(ip) >= max
+        if let Some((ip, max)) = self.full_address(peer)
             && !self.displace(Some(ip), now)
         {
             return Some(Limit::PerIp(ip, max));
@@ -29,12 +28,24 @@ impl<F: Fs, T: Transport> Server<F, T> {
         (self.table.active_count() >= max && !self.displace(None, now)).then_some(Limit::Total(max))
     }
 
+    /// The peer's address and its limit, if it has reached that.
+    fn full_address(&self, peer: &Peer) -> Option<(IpAddr, u32)> {
+        let limit = peer.ip().zip(self.max_connections_per_ip);
+        limit.filter(|&(ip, max)| self.table.active_count_from(ip) >= max)
+    }
+
+    /// Frees a descriptor for a peer that has got a reserved one. Returns whether it may keep that.
+    pub(in crate::net) fn free_descriptor(&mut self, peer: &Peer, now: Now) -> bool {
+        let ip = self.full_address(peer).map(|(ip, _)| ip);
+        self.table.is_empty() || self.displace(ip, now)
+    }
+
     pub(in crate::net) fn can_displace(&self) -> bool {
         self.table.oldest_displaceable(None).is_some()
     }
 
     /// Ends a connection from that address, or from any. Returns false if none is displaceable.
-    pub(in crate::net) fn displace(&mut self, ip: Option<IpAddr>, now: Now) -> bool {
+    fn displace(&mut self, ip: Option<IpAddr>, now: Now) -> bool {
         let Some(slot) = self.table.oldest_displaceable(ip) else {
             return false;
         };

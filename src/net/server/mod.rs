@@ -235,7 +235,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.table.remove_dead(budget, |mut connection| {
             work::charge(CLOSE_WORK);
             commit_delivered(&mut connection, &mut self.broker, self.now);
-            connection.check_delivery();
+            connection.check_final_delivery();
             for receipt in connection.session.jobs_in_flight() {
                 self.broker.release_undelivered(receipt, self.now);
             }

@@ -51,6 +51,8 @@ pub(crate) struct Client {
     creates_topic: bool,
     /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
     in_transaction: bool,
+    /// Whether it has been sent jobs with `on_close=release`.
+    has_bound_jobs: bool,
 }
 
 /// What is at the front of the input.
@@ -73,7 +75,13 @@ impl Client {
             scram: None,
             creates_topic: false,
             in_transaction: false,
+            has_bound_jobs: false,
         }
+    }
+
+    /// Whether others may be waiting for what its end releases: jobs, or an open transaction.
+    pub(super) fn blocks_others(&self) -> bool {
+        self.in_transaction || self.has_bound_jobs
     }
 
     /// The size of the partly received request, if it has announced one.

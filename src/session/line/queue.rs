@@ -41,23 +41,28 @@ pub(super) fn take<F: Fs>(
     request: &TakeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Result<Step<F>, RequestError> {
-    let form = request.form;
-    Ok(match context.caller.take(&request.take())? {
-        Some(jobs) => send_jobs(&jobs, form, context),
-        None => Step::Continue(Box::new(Taking { form }), Event::Wakeup),
+    let take = request.take();
+    let taking = Taking {
+        form: request.form,
+        release_on_close: take.release_on_close,
+    };
+    Ok(match context.caller.take(&take)? {
+        Some(jobs) => send_jobs(&jobs, &taking, context),
+        None => Step::Continue(Box::new(taking), Event::Wakeup),
     })
 }
 
 /// A TAKE that waits for jobs.
 struct Taking {
     form: Form,
+    release_on_close: bool,
 }
 
 impl<F: Fs> Pending<F, Client> for Taking {
     fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
         match context.caller.poll_take() {
             Ok(None) => Step::Continue(self, Event::Wakeup),
-            Ok(Some(jobs)) => send_jobs(&jobs, self.form, context),
+            Ok(Some(jobs)) => send_jobs(&jobs, &self, context),
             Err(error) => Client::fail(error, context),
         }
     }
@@ -67,11 +72,12 @@ impl<F: Fs> Pending<F, Client> for Taking {
     }
 }
 
-fn send_jobs<F: Fs>(jobs: &Jobs, form: Form, context: &mut Context<'_, F>) -> Step<F> {
+fn send_jobs<F: Fs>(jobs: &Jobs, taking: &Taking, context: &mut Context<'_, F>) -> Step<F> {
+    context.client.has_bound_jobs |= taking.release_on_close && !jobs.deliveries.is_empty();
     let position = context.out.sent_total() + context.out.len();
     let out = context.out.tail_mut();
     let start = out.len();
-    write_jobs(jobs, form, out);
+    write_jobs(jobs, taking.form, out);
     // The first line is the count, and each job has one line.
     let line_ends = memchr::memchr_iter(b'\n', out.get(start..).unwrap_or_default()).skip(1);
     let ends = line_ends.map(|end| position + end as u64);
