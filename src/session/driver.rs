@@ -21,6 +21,7 @@ use super::activity::{self, Progress};
 use super::request::{
     Context, Decoded, Event, Growth, Pending, Profile, Protocol, Reading, Step, WORK_PER_BYTE,
 };
+use super::state::Phase;
 use super::{Session, Turn};
 
 /// A longer request with [`Growth::Request`] waits while memory is short: with an error message for each item, its response can be far longer.
@@ -164,22 +165,11 @@ impl<F: Fs, P: Protocol> Context<'_, F, P> {
     }
 }
 
-/// What the buffers allow the driver to do.
-#[derive(Debug, Default)]
-pub(super) struct Flow {
-    /// Whether the input may have a whole request.
-    has_request: bool,
-    /// Whether the output is above its limit.
-    is_full: bool,
-    /// Whether a fault rule holds the output back until [`Event::Unpause`].
-    is_delayed: bool,
-}
-
 impl<F: Fs> Session<F> {
     /// Whether it needs bytes from the socket: it may start a request, but has no whole one.
     #[inline]
     pub(crate) fn needs_more_bytes(&self) -> bool {
-        !self.flow.has_request && self.decodes()
+        self.state.phase() == Phase::Reading && self.may_work()
     }
 
     /// Whether a request that has already arrived can start or continue now, through
@@ -187,11 +177,11 @@ impl<F: Fs> Session<F> {
     #[expect(clippy::inline_always, reason = "every request calls it several times")]
     #[inline(always)]
     pub(crate) fn has_runnable_request(&self) -> bool {
-        match self.awaits {
-            None => self.flow.has_request && self.may_work(),
-            Some(Event::NextTurn) => self.may_work(),
-            Some(Event::OutputDrained) => !self.is_finished && self.outbox.is_empty(),
-            Some(_) => self.has_futile_wait(),
+        match self.state.phase() {
+            Phase::Reading | Phase::Delayed => false,
+            Phase::Decoding | Phase::Waiting(Event::NextTurn) => self.may_work(),
+            Phase::Waiting(Event::OutputDrained) => !self.is_finished && self.outbox.is_empty(),
+            Phase::Waiting(_) => self.has_futile_wait(),
         }
     }
 
@@ -199,21 +189,23 @@ impl<F: Fs> Session<F> {
     /// ends the delay.
     #[inline]
     pub(crate) fn is_output_delayed(&self) -> bool {
-        self.flow.is_delayed && !self.is_finished
+        self.state.phase() == Phase::Delayed && !self.is_finished
     }
 
     fn decodes(&self) -> bool {
-        self.awaits.is_none() && self.may_work()
+        self.state.phase() == Phase::Decoding && self.may_work()
     }
 
     fn may_work(&self) -> bool {
-        let is_stopped = self.is_finished || self.flow.is_full;
+        let is_stopped = self.is_finished || self.state.is_output_full;
         !is_stopped && !self.is_blocked_on_memory() && self.has_room_for_unflushed()
     }
 
     /// After output was sent: decodes again from half the limit on.
     pub(crate) fn note_sent(&mut self) {
-        self.flow.is_full &= self.outbox.len() > self.backlog_max() / 2;
+        if self.outbox.len() <= self.backlog_max() / 2 {
+            self.state.is_output_full = false;
+        }
     }
 
     /// If the peer is over its quota for consuming, has the broker time a pause of its stream, and
@@ -225,7 +217,7 @@ impl<F: Fs> Session<F> {
 
     /// Whether it is open, and has nothing to do but wait for the rest of a request.
     pub(super) fn lacks_request(&self) -> bool {
-        !self.flow.has_request && !self.awaits_flush() && !self.is_finished
+        self.state.phase() == Phase::Reading && !self.awaits_flush() && !self.is_finished
     }
 
     /// Does what the trigger allows. Returns how many bytes of the input are consumed.
@@ -243,10 +235,14 @@ impl<F: Fs> Session<F> {
             Trigger::Woken => self.poll_woken(requests, input, turn),
             Trigger::PolicyChanged => self.reauthorize(requests, turn),
         };
-        let is_idle = self.awaits.is_none() && self.unflushed == 0;
-        self.flow.has_request &=
-            !is_idle || used != input.len() || matches!(trigger, Trigger::Input);
-        if is_idle && !self.flow.has_request && self.has_peer_eof && !self.is_finished {
+        if !self.state.is_idle() {
+            return used;
+        }
+        // `advance` finds the end of the input by itself. After an event, this saves it a turn.
+        if used == input.len() && !matches!(trigger, Trigger::Input) {
+            self.state.need_input();
+        }
+        if self.state.phase() == Phase::Reading && self.has_peer_eof && !self.is_finished {
             self.end_input(requests, input.get(used..).unwrap_or_default(), turn);
         }
         used
@@ -279,11 +275,12 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        self.flow.has_request = true;
+        self.state.note_input();
         if !self.has_runnable_request() {
             return 0;
         }
-        if let Some(event) = self.awaits.take()
+        // The event has occurred, or the request would not be runnable. A retry has nothing pending.
+        if let Some(event) = self.state.end_wait_if(|_| true)
             && let Some(request) = requests.pending.pop_back_if(|last| last.event == event)
         {
             return self.poll(requests, request, input, turn);
@@ -292,7 +289,7 @@ impl<F: Fs> Session<F> {
         while self.decodes() && !(done > 0 && P::ONE_PER_TURN) {
             let rest = input.get(done..).unwrap_or_default();
             if rest.is_empty() {
-                self.flow.has_request = false;
+                self.state.need_input();
                 break;
             }
             if done > 0 && turn.work.is_spent() {
@@ -300,7 +297,7 @@ impl<F: Fs> Session<F> {
             }
             let caller = &mut turn.gate.caller(&mut self.identity);
             let Some(decoded) = requests.client.decode(rest, caller, turn.shared) else {
-                self.flow.has_request = false;
+                self.state.need_input();
                 break;
             };
             if !self.peer.admit(decoded.profile) {
@@ -323,7 +320,7 @@ impl<F: Fs> Session<F> {
         turn: &mut Turn<'_, F>,
     ) -> usize {
         let (request, profile) = (decoded.request, decoded.profile);
-        let must_await_flush = self.unflushed > 0 && !profile.shares_flush;
+        let must_await_flush = self.state.unflushed() > 0 && !profile.shares_flush;
         let must_await_memory = profile.growth == Growth::Request
             && decoded.size > SMALL_REQUEST_BYTES
             && self.memory.room().is_some();
@@ -363,8 +360,7 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        self.unflushed = 0;
-        self.awaits.take_if(|event| *event == Event::Flush);
+        self.state.note_flush();
         let mut used = 0;
         let unflushed_partitions = turn.gate.unflushed_partitions();
         // Only the last request can still be in the input.
@@ -405,7 +401,7 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        let awaited = self.awaits.take_if(|event| event.is_wakeup());
+        let awaited = self.state.end_wait_if(Event::is_wakeup);
         if awaited.is_some()
             && let Some(request) = requests.pending.pop_back()
         {
@@ -432,7 +428,7 @@ impl<F: Fs> Session<F> {
             return 0;
         };
         caller.own_connection().stop();
-        (self.awaits, self.unfinished_bytes) = (None, 0);
+        self.state.cancel();
         let (pending, carried) = match requests.pending.pop_back() {
             Some(last) => (Some(last.pending), last.carried),
             None => (None, Carried::of_stream()),
@@ -453,7 +449,7 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        if std::mem::take(&mut self.unfinished_bytes) > 0 {
+        if std::mem::take(&mut self.state.unfinished_bytes) > 0 {
             // Its memory is counted already. The connection's next turn restores the limit.
             self.set_response_room(None);
         }
@@ -519,9 +515,9 @@ impl<F: Fs> Session<F> {
         }
         if outcome::is_wanted() || carried.exchange.is_some() || !requests.merged.is_empty() {
             if P::apply_fault(&mut step, &mut context) {
-                (self.awaits, self.flow.is_delayed) = (Some(Event::Unpause), true);
+                self.state.delay();
             }
-            let progress = Progress::new(start, self.unflushed);
+            let progress = Progress::new(start, self.state.unflushed());
             let (exchange, merged) = (carried.exchange.take(), &mut requests.merged);
             carried.exchange = activity::observe(&step, progress, exchange, merged, &mut context);
         }
@@ -550,7 +546,7 @@ impl<F: Fs> Session<F> {
         step: Step<F, P>,
         carried: Carried<P>,
     ) {
-        self.flow.is_full |= self.outbox.len() > self.backlog_max();
+        self.state.is_output_full |= self.outbox.len() > self.backlog_max();
         if carried.profile.reading == Reading::Reads {
             let end = self.outbox.sent_total() + self.outbox.len();
             // The output may have been discarded since an earlier read.
@@ -558,13 +554,13 @@ impl<F: Fs> Session<F> {
         }
         match step {
             Step::Done => {}
-            Step::Merged => self.unflushed += u64::from(carried.responses),
-            Step::Retry(event) => _ = self.suspend(event, 0),
+            Step::Merged => self.state.share_flush(carried.responses),
+            Step::Retry(event) => _ = self.state.suspend(event, 0),
             Step::Continue(pending, event) => {
-                self.unfinished_bytes = pending.memory_bytes();
+                self.state.unfinished_bytes = pending.memory_bytes();
                 requests.pending.push_back(Suspended {
                     pending,
-                    event: self.suspend(event, carried.responses),
+                    event: self.state.suspend(event, carried.responses),
                     carried,
                 });
             }
@@ -572,28 +568,8 @@ impl<F: Fs> Session<F> {
         }
     }
 
-    /// Returns the event that the driver gets. A pause and a lack of memory only hold back the connection's next turn.
-    fn suspend(&mut self, event: Event, responses: u32) -> Event {
-        let event = match event {
-            Event::SharedFlush if responses > 0 => {
-                self.unflushed += u64::from(responses);
-                return event;
-            }
-            Event::SharedFlush => Event::Flush,
-            event => event,
-        };
-        self.awaits = Some(event);
-        match event {
-            Event::Unpause | Event::Memory => Event::NextTurn,
-            event => event,
-        }
-    }
-
     /// Ends a wait for [`Event::Unpause`] or [`Event::Memory`]: the request continues in the connection's next turn.
     pub(crate) fn resume_after(&mut self, event: Event) {
-        if self.awaits == Some(event) {
-            self.awaits = Some(Event::NextTurn);
-            self.flow.is_delayed = false;
-        }
+        self.state.resume_after(event);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The event loop hands a session bytes and events, and sends what is in its outbox. `driver.rs`
 //! turns them into steps of the handlers in `line`, `kafka` and `http`; `request.rs` has the types
-//! that they share.
+//! that they share, and `state.rs` the phases of a session with their transitions.
 //!
 //! # What the event loop asks
 //!
@@ -42,6 +42,7 @@ mod login;
 mod peer;
 mod protocol;
 mod request;
+mod state;
 pub(crate) mod tls_info;
 mod validation;
 
@@ -58,11 +59,12 @@ use crate::outbox::Outbox;
 use crate::protocol::line::{LINE_BYTES_MAX, Limits};
 use crate::work::Budget;
 
-use self::driver::{Flow, Trigger};
+use self::driver::Trigger;
 use self::input::{Input, ReadBuffer};
 use self::peer::PeerState;
 use self::protocol::Speaks;
 use self::request::Protocol;
+use self::state::{Phase, State};
 use self::tls_info::TlsInfo;
 
 pub(crate) use self::peer::PeerSide;
@@ -164,15 +166,9 @@ pub(crate) struct Session<F: Fs> {
     /// With more queued output, nothing is decoded until half of it is sent.
     backlog_bytes_max: u64,
     memory: ResponseMemory,
-    /// What must happen before the next request is decoded.
-    awaits: Option<Event>,
-    /// The responses that wait for a shared flush.
-    unflushed: u64,
+    state: State,
     /// See [`Self::required_flushes`].
     required_flushes: u64,
-    /// The memory of a response that takes several turns to build.
-    unfinished_bytes: usize,
-    flow: Flow,
     peer: PeerState,
     /// Whether the peer must still log in, and so gets small buffers.
     is_unauthenticated: bool,
@@ -198,11 +194,8 @@ impl<F: Fs> Session<F> {
             outbox: Outbox::new(),
             backlog_bytes_max,
             memory: ResponseMemory::default(),
-            awaits: None,
-            unflushed: 0,
+            state: State::default(),
             required_flushes: 0,
-            unfinished_bytes: 0,
-            flow: Flow::default(),
             peer: PeerState::default(),
             is_unauthenticated: false,
             has_peer_eof: false,
@@ -225,12 +218,12 @@ impl<F: Fs> Session<F> {
 
     /// Whether a request waits for the broker's flush, and so for [`Self::flushed`].
     pub(crate) fn awaits_flush(&self) -> bool {
-        self.unflushed > 0 || self.awaits == Some(Event::Flush)
+        self.state.unflushed() > 0 || self.state.awaits(Event::Flush)
     }
 
     /// Whether more than one of its requests waits for the flush.
     pub(crate) fn is_pipelining(&self) -> bool {
-        self.unflushed > 1
+        self.state.unflushed() > 1
     }
 
     /// Its output may rely on a pending flush until [`Shared::completed_flushes`] reaches this
@@ -248,13 +241,14 @@ impl<F: Fs> Session<F> {
     /// Whether it waits for the broker to wake it ([`Self::wake`]): it has a stream, or a request
     /// such as a long poll. Waits for a flush, for memory or for bytes do not count.
     pub(crate) fn awaits_wakeup(&self) -> bool {
-        !self.is_finished && (self.is_streaming() || self.awaits.is_some_and(Event::is_wakeup))
+        let is_parked = matches!(self.state.phase(), Phase::Waiting(event) if event.is_wakeup());
+        !self.is_finished && (self.is_streaming() || is_parked)
     }
 
     /// Whether it waits for a wakeup, and has no output queued or under construction. No send would
     /// then reveal that the peer has gone.
     pub(crate) fn waits_without_output(&self) -> bool {
-        self.awaits_wakeup() && self.outbox.is_empty() && self.unfinished_bytes == 0
+        self.awaits_wakeup() && self.outbox.is_empty() && self.state.unfinished_bytes == 0
     }
 
     /// Whether it is finished and awaits no flush, so that the connection ends with the output that
@@ -325,7 +319,7 @@ impl<F: Fs> Session<F> {
         let room = self.memory.room();
         let limit = room.map_or(u64::MAX, |room| room * APPEND_RESPONSE_RATIO);
         (
-            self.outbox.len() + self.unflushed * REPLY_BYTES_MAX,
+            self.outbox.len() + self.state.unflushed() * REPLY_BYTES_MAX,
             limit.min(self.backlog_max()),
         )
     }
@@ -337,20 +331,23 @@ impl<F: Fs> Session<F> {
     }
 
     fn has_room_for_unflushed(&self) -> bool {
-        self.unflushed == 0
+        self.state.unflushed() == 0
             || matches!(self.unflushed_backlog(), (backlog, limit) if backlog <= limit)
     }
 
     /// The memory of a response that takes several turns to build.
     pub(crate) fn unfinished_bytes(&self) -> usize {
-        self.unfinished_bytes
+        self.state.unfinished_bytes
     }
 
     /// Whether it cannot continue within the limit of [`Self::set_response_room`]. An unfinished
     /// response always continues, because only that frees its memory.
     pub(crate) fn is_blocked_on_memory(&self) -> bool {
-        let room = self.memory.room().filter(|_| self.unfinished_bytes == 0);
-        room.is_some_and(|room| self.awaits == Some(Event::Memory) || self.outbox.buffered() > room)
+        let room = self
+            .memory
+            .room()
+            .filter(|_| self.state.unfinished_bytes == 0);
+        room.is_some_and(|room| self.state.awaits(Event::Memory) || self.outbox.buffered() > room)
     }
 
     /// Whether a response waits for memory: the session is blocked on memory, or the broker has
@@ -391,9 +388,9 @@ impl<F: Fs> Session<F> {
 
     /// Polls the request that waits for the broker, or pushes one part of the stream.
     pub(crate) fn wake(&mut self, turn: &mut Turn<'_, F>) -> Woken {
+        let before = self.state.phase();
         self.run(Trigger::Woken, turn);
-        // A stream does not hold up the client's requests.
-        if self.is_streaming() && self.awaits.take() == Some(Event::NextTurn) {
+        if self.is_streaming() && self.state.end_stream_step(before) == Some(Event::NextTurn) {
             Woken::HasMore
         } else {
             Woken::Waits

@@ -139,7 +139,7 @@ impl<F: Fs> Session<F> {
     }
 
     fn is_long_polling(&self) -> bool {
-        self.awaits == Some(Event::Wakeup) && !self.is_finished && !self.is_streaming()
+        self.state.awaits(Event::Wakeup) && !self.is_finished && !self.is_streaming()
     }
 
     /// Whether it has a long poll that must end because its peer has closed, or may have.
@@ -170,7 +170,7 @@ impl<F: Fs> Session<F> {
             gate.caller(&mut self.identity)
                 .own_connection()
                 .expire_wait();
-            self.awaits = Some(Event::Completion);
+            self.state.suspend(Event::Completion, 0);
         } else {
             self.peer.is_input_cut |= !self.input.is_empty();
             self.finish();

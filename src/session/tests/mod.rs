@@ -80,7 +80,7 @@ impl Bench {
 fn appends_in_a_row_are_answered_after_the_flush() {
     let mut bench = Bench::new(20 * REPLY_BYTES_MAX);
     bench.receive(&"PUT t x\n".repeat(20));
-    assert_eq!(bench.session.unflushed, 20);
+    assert_eq!(bench.session.state.unflushed(), 20);
     assert_eq!(bench.sent(), "", "nothing is answered before the flush");
     bench.flush();
     assert!(bench.sent().ends_with("OK 0 18\nOK 0 19\n"));
@@ -91,7 +91,8 @@ fn answers_to_come_count_as_owed() {
     let mut bench = Bench::new(4 * REPLY_BYTES_MAX);
     bench.receive(&"PUT t x\n".repeat(7));
     assert_eq!(
-        bench.session.unflushed, 5,
+        bench.session.state.unflushed(),
+        5,
         "one more than fits, as with any reply"
     );
     bench.flush();
