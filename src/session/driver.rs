@@ -3,8 +3,10 @@
 //! Responses keep the order of their requests, because nothing is decoded while a request is pending. The exception are requests that share
 //! a flush: they are pending together, and are polled in order after it.
 //!
-//! Every step of a handler passes [`Session::step`], which alone applies the memory limit, charges work and quotas, counts responses,
-//! and reports refusals and traces.
+//! [`Session::drive`] is the entry. For new input, it calls `advance`, which decodes requests and has
+//! `execute` start each. After an event, it calls `poll` for the request that waited. Both run their
+//! handler through [`Session::step`], which alone applies the memory limit, reports refusals and
+//! traces, charges quotas and counts responses. `state.rs` has the phases between these calls.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -117,6 +119,17 @@ impl<P: Protocol> Carried<P> {
     }
 }
 
+/// The session's output before a step.
+#[derive(Clone, Copy)]
+struct Start {
+    /// The length of the outbox's last buffer, to which handlers write.
+    tail_bytes: usize,
+    /// All queued output, with ranges of files.
+    backlog: u64,
+    /// The responses that wait for a shared flush.
+    unflushed: u64,
+}
+
 impl<F: Fs, P: Protocol> Context<'_, F, P> {
     fn quota_wait(&mut self, direction: Direction) -> Duration {
         self.caller.quota_wait(direction, self.client.quota_id())
@@ -126,7 +139,65 @@ impl<F: Fs, P: Protocol> Context<'_, F, P> {
         self.caller.charge(direction, self.client.quota_id(), bytes)
     }
 
-    /// Charges a write the input that a step has used, and a read its output.
+    /// Charges the work of the output after `start`. If that output exceeds the `room` in memory,
+    /// removes it again, and has the request repeated when memory is free.
+    #[inline]
+    fn limit_response(
+        &mut self,
+        step: &mut Step<F, P>,
+        start: Start,
+        room: Option<u64>,
+        repetition: Option<Box<dyn Pending<F, P>>>,
+    ) {
+        let written = self.out.tail_mut().len() - start.tail_bytes;
+        work::charge(written * WORK_PER_BYTE);
+        // Only a request that has just started, or has a repetition, can be taken back.
+        let growth = std::mem::replace(&mut self.profile.growth, Growth::Bounded);
+        if (growth == Growth::Contents || repetition.is_some())
+            && let Some(room) = room
+            && (written as u64 > room
+                || matches!(step, Step::Continue(pending, _) if pending.memory_bytes() > 0))
+        {
+            self.out.truncate(start.tail_bytes);
+            let repeated = repetition.map(|pending| Step::Continue(pending, Event::Memory));
+            *step = repeated.unwrap_or(Step::Retry(Event::Memory));
+        }
+    }
+
+    /// Applies a fault rule to the step, and passes the step on to the refusals and the traces.
+    /// Returns whether the rule delays the response.
+    ///
+    /// Encoders have no access to the session, so they leave their errors in `api/outcome.rs`. The
+    /// driver takes those notes only here, and an ordinary request has none.
+    #[inline]
+    fn report(
+        &mut self,
+        step: &mut Step<F, P>,
+        start: Start,
+        exchange: &mut Option<Box<Exchange>>,
+        merged: &mut Vec<Exchange>,
+    ) -> bool {
+        if !outcome::is_wanted() && exchange.is_none() && merged.is_empty() {
+            return false;
+        }
+        let is_delayed = P::apply_fault(step, self);
+        let progress = Progress::new(start.tail_bytes, start.unflushed);
+        *exchange = activity::observe(step, progress, exchange.take(), merged, self);
+        is_delayed
+    }
+
+    /// Takes the request out of the input, unless it is needed again. Returns its size, or else 0.
+    #[inline]
+    fn consume_input(&mut self, step: &Step<F, P>) -> usize {
+        match step {
+            Step::Retry(_) => 0,
+            Step::Continue(pending, _) if pending.keeps_input() => 0,
+            _ => std::mem::take(&mut self.size),
+        }
+    }
+
+    /// Charges a write the input that a step has used, and a read its output. A debt delays the
+    /// client's next request, not this one.
     #[inline]
     fn charge_step(&mut self, used: usize, output: u64) {
         match self.profile.quota {
@@ -475,19 +546,65 @@ impl<F: Fs> Session<F> {
         turn: &mut Turn<'_, F>,
         handler: impl FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
     ) -> usize {
-        if !carried.profile.is_independent {
+        let start = self.begin_step(carried.profile, turn);
+        let room = self.memory.room();
+        let mut context = self.context(&mut requests.client, &carried, input, turn);
+
+        let mut step = handler(&mut context);
+        context.limit_response(&mut step, start, room, repetition);
+        let merged = &mut requests.merged;
+        let is_delayed = context.report(&mut step, start, &mut carried.exchange, merged);
+
+        let used = context.consume_input(&step);
+        let output = context.out.len() - start.backlog;
+        context.charge_step(used, output);
+        carried.update(&context);
+        if matches!(step, Step::Done | Step::Merged) || matches!(step, Step::Close) && output > 0 {
+            turn.gate
+                .count_answers(carried.profile.counted_as, carried.responses);
+        }
+
+        if is_delayed {
+            self.state.delay();
+        }
+        self.apply(requests, step, carried);
+        used
+    }
+
+    /// Prepares the outbox. Unless the request is independent, its output must wait for the next
+    /// flush.
+    #[inline]
+    fn begin_step(&mut self, profile: Profile, turn: &mut Turn<'_, F>) -> Start {
+        if !profile.is_independent {
             self.required_flushes = turn.shared.completed_flushes + 1;
         }
         self.outbox.adopt(&mut turn.shared.spare_buffers);
-        let (start, backlog) = (self.outbox.tail_mut().len(), self.outbox.len());
+        Start {
+            tail_bytes: self.outbox.tail_mut().len(),
+            backlog: self.outbox.len(),
+            unflushed: self.state.unflushed(),
+        }
+    }
+
+    /// What the handler of a step may use.
+    #[inline]
+    fn context<'a, P: Protocol>(
+        &'a mut self,
+        client: &'a mut P,
+        carried: &Carried<P>,
+        input: &'a [u8],
+        turn: &'a mut Turn<'_, F>,
+    ) -> Context<'a, F, P> {
         let (now, unflushed_room) = (turn.gate.now(), self.unflushed_room());
         let caller = turn.gate.caller(&mut self.identity);
-        let mut context = Context {
+        let mut caller = caller.with_memory(&self.memory);
+        caller.set_isolation(carried.isolation);
+        Context {
             unflushed_room,
             copied: [0; 2],
             now,
-            caller: caller.with_memory(&self.memory),
-            client: &mut requests.client,
+            caller,
+            client,
             shared: turn.shared,
             out: &mut self.outbox,
             clock: turn.clock,
@@ -497,44 +614,7 @@ impl<F: Fs> Session<F> {
             responses: carried.responses,
             call: carried.call,
             profile: carried.profile,
-        };
-        context.caller.set_isolation(carried.isolation);
-        let mut step = handler(&mut context);
-        let written = context.out.tail_mut().len() - start;
-        work::charge(written * WORK_PER_BYTE);
-        // Only a request that has just started, or has a repetition, can be taken back.
-        let growth = std::mem::replace(&mut context.profile.growth, Growth::Bounded);
-        if (growth == Growth::Contents || repetition.is_some())
-            && let Some(room) = self.memory.room()
-            && (written as u64 > room
-                || matches!(&step, Step::Continue(pending, _) if pending.memory_bytes() > 0))
-        {
-            context.out.truncate(start);
-            let repeated = repetition.map(|pending| Step::Continue(pending, Event::Memory));
-            step = repeated.unwrap_or(Step::Retry(Event::Memory));
         }
-        if outcome::is_wanted() || carried.exchange.is_some() || !requests.merged.is_empty() {
-            if P::apply_fault(&mut step, &mut context) {
-                self.state.delay();
-            }
-            let progress = Progress::new(start, self.state.unflushed());
-            let (exchange, merged) = (carried.exchange.take(), &mut requests.merged);
-            carried.exchange = activity::observe(&step, progress, exchange, merged, &mut context);
-        }
-        let used = match &step {
-            Step::Retry(_) => 0,
-            Step::Continue(pending, _) if pending.keeps_input() => 0,
-            _ => std::mem::take(&mut context.size),
-        };
-        let output = context.out.len() - backlog;
-        context.charge_step(used, output);
-        carried.update(&context);
-        if matches!(step, Step::Done | Step::Merged) || matches!(step, Step::Close) && output > 0 {
-            turn.gate
-                .count_answers(carried.profile.counted_as, carried.responses);
-        }
-        self.apply(requests, step, carried);
-        used
     }
 
     /// Moves the session to the state that follows a step.
