@@ -30,7 +30,10 @@ pub(crate) fn send_signal(pid: u32, name: &str) -> io::Result<()> {
 pub(crate) fn resident_bytes(pid: u32) -> u64 {
     let kibibytes = if cfg!(target_os = "linux") {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let field = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        // Not VmRSS: how much of the large test binary is mapped depends on the page cache.
+        let field = status
+            .lines()
+            .find_map(|line| line.strip_prefix("RssAnon:"));
         field.unwrap().replace("kB", "")
     } else {
         let output = Command::new("ps")
