@@ -1,7 +1,8 @@
 //! Takes the requests of any protocol through their life: decode, admit, execute, wait, respond.
 //!
-//! Responses keep the order of their requests, because nothing is decoded while a request is pending. The exception are requests that share
-//! a flush: they are pending together, and are polled in order after it.
+//! Responses keep the order of their requests, because no request starts while another is pending.
+//! The exception are requests that share a flush: they are pending together, and are polled in order
+//! after it. Any other request that follows them is decoded, and then retried after that flush.
 //!
 //! [`Session::drive`] is the entry. For new input, it calls `advance`, which decodes requests and has
 //! `execute` start each. After an event, it calls `poll` for the request that waited. Both run their
@@ -197,7 +198,7 @@ impl<F: Fs, P: Protocol> Context<'_, F, P> {
     }
 
     /// Charges a write the input that a step has used, and a read its output. A debt delays the
-    /// client's next request, not this one.
+    /// client's next request under that quota, not this one.
     #[inline]
     fn charge_step(&mut self, used: usize, output: u64) {
         match self.profile.quota {

@@ -1,4 +1,5 @@
-//! Appends that need the coordinator: those that may create their topic, and those of transactions.
+//! The entry of every client's append. The coordinator joins it to its transaction, and for the line
+//! protocol and HTTP it may create the topic. `write/` does the rest.
 
 use super::Coordinator;
 use crate::api::{

@@ -62,7 +62,8 @@ impl<F: Fs> Store<F> {
 
     /// The exit of every refusal of an admitted batch. If the same batch can succeed later, its
     /// producer sends it again. The producer's later batches may already be on their way, and must
-    /// not overtake it.
+    /// not overtake it. If an appended batch fails later, in the flush, its log sees to that itself
+    /// (`Producers::revert`).
     #[cold]
     pub(in crate::broker) fn note_refused(&mut self, batch: &Admitted<'_>, code: Code, now: Now) {
         if can_succeed_later(code) {

@@ -152,7 +152,8 @@ impl Producing {
     ) -> Step<F> {
         self.stage = Stage::FlushingPart;
         let id = &self.transactional_id;
-        // Kafka answers CONCURRENT_TRANSACTIONS here.
+        // While the previous transaction is completing, Kafka answers CONCURRENT_TRANSACTIONS. This
+        // request waits for a flush instead, as it does when its work budget is spent.
         if !id.is_empty() && context.caller.is_txn_completing(id)
             || !self.append_batches(request, context)
         {
@@ -269,7 +270,7 @@ impl Producing {
         }
     }
 
-    /// Saves the results of this turn's flush, which the broker forgets at the end of the turn.
+    /// Saves the results of this turn's flush, which the partitions' next flush replaces.
     fn keep_flush_results<F: Fs>(&mut self, caller: &Caller<'_, F>) {
         let newest = self.partitions.iter_mut().rev();
         for partition in newest.take_while(|partition| partition.flushed.is_none()) {
