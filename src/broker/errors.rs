@@ -147,6 +147,12 @@ pub(super) fn of_sync(error: &Error, topic: &str, number: u32) -> RequestError {
     )
 }
 
+pub(super) fn topic_exists(name: &str) -> RequestError {
+    let words = format!("topic {name} already exists");
+    RequestError::new(ErrorCode::TopicExists, words)
+        .with_advice(format!("; DESCRIBE {name} shows it"))
+}
+
 /// Why a topic or its new partitions could not be created.
 pub(super) fn of_creation(topic: &str, error: &CreateError) -> RequestError {
     match error {

@@ -86,6 +86,12 @@ impl<F: Fs> Caller<'_, F> {
     fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
         let (reader, now) = (self.reader(), self.now());
         let refusal = self.general().store.schemas_refusal(request);
+        let refusal = refusal.or_else(|| match *request {
+            Request::Create {
+                topic, partitions, ..
+            } => self.redefinition_refusal(topic, partitions),
+            _ => None,
+        });
         let draft = self.begin_audit(request);
         let handled = match self.authorize_request(request)? {
             Some(broker) => refusal.map_or_else(|| broker.handle_for(reader, request, now), Err),

@@ -8,7 +8,7 @@ use crate::auth::Resource::{Cluster, Topic};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::configs::{InForce, Level, Overrides, Setting, Source, keys};
 use crate::broker::logs::{Logs, registry};
-use crate::broker::{Preview, Settings};
+use crate::broker::{Preview, Settings, errors};
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
 use crate::work::Budget;
@@ -118,8 +118,38 @@ impl<F: Fs> Caller<'_, F> {
         partitions: Option<u32>,
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
-        self.view(Create, Topic(topic))?
-            .check_requested_topic(topic, partitions, configs)
+        let broker = self.view(Create, Topic(topic))?;
+        match self.redefinition_refusal(topic, partitions) {
+            Some(error) => Err(error),
+            None => broker.check_requested_topic(topic, partitions, configs),
+        }
+    }
+
+    /// Creating an unused dead-letter topic alters, grows or replaces it (`placeholder.rs`). For a
+    /// caller that may not do so directly, it exists like any other topic.
+    pub(super) fn redefinition_refusal(
+        &self,
+        topic: &[u8],
+        partitions: Option<u32>,
+    ) -> Option<RequestError> {
+        let (broker, resource) = (self.general(), Topic(topic));
+        if !broker.groups.configs.is_dead_letter_topic(topic) {
+            return None;
+        }
+        let store = &broker.store;
+        let pending = store
+            .is_being_made(topic)
+            .then(|| store.partitions_of_new_topic());
+        let had = store.partition_count(topic).or(pending)?;
+        let may_resize = match partitions {
+            Some(count) if count > had => self.may(Alter, resource),
+            Some(count) if count < had => {
+                self.may(Delete, resource) && broker.security.check_topic_deletion().is_ok()
+            }
+            _ => true,
+        };
+        let is_allowed = may_resize && self.may(AlterConfigs, resource);
+        (!is_allowed).then(|| errors::topic_exists(&String::from_utf8_lossy(topic)))
     }
 
     pub(crate) fn check_partitions(&self, topic: &[u8], count: u32) -> Result<(), RequestError> {

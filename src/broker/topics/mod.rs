@@ -245,9 +245,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), RequestError> {
         let name = check_own_name(name)?;
         if self.logs.topics.find(name.as_bytes()).is_some() {
-            let words = format!("topic {name} already exists");
-            return Err(RequestError::new(ErrorCode::TopicExists, words)
-                .with_advice(format!("; DESCRIBE {name} shows it")));
+            return Err(errors::topic_exists(name));
         }
         let overrides = Overrides::of_topic(configs.iter().copied())?;
         self.check_overrides(&Overrides::default(), &overrides)?;

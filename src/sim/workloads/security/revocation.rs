@@ -267,7 +267,7 @@ fn dead_letters_wait_while_their_setter_lacks_a_permission() {
 }
 
 #[test]
-fn only_a_user_with_create_makes_or_defines_a_dead_letter_topic() {
+fn defining_a_dead_letter_topic_needs_the_permission_for_each_change() {
     const NAME: &str = "QUEUE g errors.deadletterqueue.topic.name=dead";
     const CREATE: &str = "CREATE dead partitions=3 retention.ms=-1";
     scenario(async |sim, mut root| {
@@ -279,8 +279,14 @@ fn only_a_user_with_create_makes_or_defines_a_dead_letter_topic() {
         root.listing(NAME).await.unwrap();
         let refused = ann.listing(CREATE).await.unwrap_err();
         assert!(refused.has_code("NOT_AUTHORIZED"));
-        root.must("SECURITY acl allow User:ann create topic literal dead *")
-            .await;
+        let allow =
+            |operation| format!("SECURITY acl allow User:ann {operation} topic literal dead *");
+        for operation in ["create", "alter-configs"] {
+            root.must(&allow(operation)).await;
+            let refused = ann.command(CREATE).await.unwrap_err();
+            assert!(refused.has_code("TOPIC_EXISTS"), "{operation}");
+        }
+        root.must(&allow("alter")).await;
         ann.must(CREATE).await;
         assert_eq!(root.listing("OFFSETS dead").await.unwrap().len(), 3);
     });
