@@ -48,8 +48,8 @@ impl<F: Fs> Log<F> {
             format!(
                 "{}: the segments {base:020}.log and {next_base:020}.log overlap, so readers can \
                  get deleted and outdated records. The data directory was probably copied over an \
-                 earlier copy, as by rsync without --delete. `mini-broker verify DIR` lists all \
-                 overlaps; see Overlapping segments in docs/reference/disk-errors.md",
+                 earlier copy, as by rsync without --delete. See Overlapping segments \
+                 in docs/reference/disk-errors.md",
                 self.label()
             )
         })
