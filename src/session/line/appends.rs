@@ -3,7 +3,7 @@
 use std::task::Poll;
 
 use crate::api::{AppendError, Payload, RequestError, Run, Target, outcome};
-use crate::broker::{ClientSettings, RunKeys, Ticket};
+use crate::broker::{Caller, ClientSettings, RunKeys, Ticket};
 use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
 use crate::session::request::{Event, Pending};
@@ -78,15 +78,8 @@ pub(super) fn append<F: Fs>(
         Ok(run) => Some(*run),
         Err(refused) => refused.appended,
     };
-    match (run, client.unflushed.last_mut()) {
-        (Some(run), Some(Unflushed::Run(last))) if continues(last, &run) => last.count += run.count,
-        (Some(run), _) => {
-            if client.unflushed.len() < NOTED_RUNS_MAX {
-                caller.note_write(&run, None, || ("", ClientSettings::of("text")));
-            }
-            client.unflushed.push(Unflushed::Run(run));
-        }
-        (None, _) => {}
+    if let Some(run) = run {
+        queue_run(run, &mut client.unflushed, caller);
     }
     if let Err(AppendError { error, .. }) = appended {
         outcome::flag_error();
@@ -99,6 +92,21 @@ pub(super) fn append<F: Fs>(
         client.unflushed.push(Unflushed::Refused(error));
     }
     step
+}
+
+/// Adds a run to the responses that wait for the flush, as part of the last run if it continues that.
+#[inline]
+fn queue_run<F: Fs>(run: Run, unflushed: &mut Vec<Unflushed>, caller: &mut Caller<'_, F>) {
+    if let Some(Unflushed::Run(last)) = unflushed.last_mut()
+        && continues(last, &run)
+    {
+        last.count += run.count;
+        return;
+    }
+    if unflushed.len() < NOTED_RUNS_MAX {
+        caller.note_write(&run, None, || ("", ClientSettings::of("text")));
+    }
+    unflushed.push(Unflushed::Run(run));
 }
 
 /// Sends the result of a commit after the flush, even if it is an error.
