@@ -44,7 +44,7 @@ const groupTable = (/** @type {Group[]} */ groups) => factTable(groups, {
 });
 
 const findingRow = (/** @type {string} */ topic, /** @type {Finding} */ { warning, severity, text, advice, command, partition, offset }) => finding(
-  SEVERITIES[severity] ?? (warning ? 'Warning' : 'Fact'),
+  SEVERITIES[severity ?? ''] ?? (warning ? 'Warning' : 'Fact'),
   [message(text), ' ', ...recordLink({ topic, partition, offset }), advice && h('p.quiet', {}, message(advice)), command && suggestedCommand(command)], severity);
 
 /** A folded section whose hint counts the items of each kind. Nothing without items. */

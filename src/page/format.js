@@ -147,7 +147,10 @@ export const isInternal = (/** @type {string} */ name) => ['__consumer_offsets',
 /** A group also has the cause `catching_up` while more arrives than it consumes. */
 export const causeLabel = (/** @type {string} */ cause) => (cause === 'catching_up' ? 'behind' : cause.replaceAll('_', ' '));
 
-/** The words of `mini-broker explain`. An element with `data-severity` has the matching colour. */
+/**
+ * The words of `mini-broker explain`. An element with `data-severity` has the matching colour.
+ * @type {Record<string, string>}
+ */
 export const SEVERITIES = { problem: 'Problem', notice: 'Unusual', note: 'Note' };
 
 export const toTopic = (name) => `#/topic/${encode(name)}`;

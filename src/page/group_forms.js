@@ -138,9 +138,10 @@ function withProposal(/** @type {ReturnType<typeof change>} */ form) {
 }
 
 /** A limit in the largest unit that keeps it exact. */
-function exactLimit(/** @type {string} */ ms) {
+function exactLimit(/** @type {string} */ value) {
+  const ms = Number(value);
   const unit = Object.entries({ h: 3600e3, min: 60e3, s: 1e3 }).find(([, size]) => ms > 0 && ms % size === 0);
-  return unit ? `${ms / unit[1]} ${unit[0]}` : ms;
+  return unit ? `${ms / unit[1]} ${unit[0]}` : value;
 }
 
 /** `showValue` fills in the present limit, unless the user has typed another. */

@@ -43,7 +43,7 @@ function groupBoxes(overview, diagnosed, findings) {
   }));
 }
 
-const urgency = (/** @type {Box} */ { severity }) => ['notice', 'problem'].indexOf(severity);
+const urgency = (/** @type {Box} */ { severity }) => ['notice', 'problem'].indexOf(severity ?? '');
 
 const byUrgency = (/** @type {Box} */ a, /** @type {Box} */ b) => urgency(b) - urgency(a)
   || Number(a.isIdle) - Number(b.isIdle) || (b.lag ?? 0) - (a.lag ?? 0);
