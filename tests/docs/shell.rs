@@ -57,7 +57,7 @@ pub(crate) fn run(page: &Page, sandbox: &Sandbox) {
         return;
     }
     let port = sandbox.server.address.port().to_string();
-    let missing = ["kcat", "curl", "openssl"].into_iter();
+    let missing = ["kcat", "curl", "jq", "openssl"].into_iter();
     let missing = missing.filter(|name| Command::new(name).arg("-V").output().is_err());
     let missing: Vec<&str> = missing.collect();
     for (commands, output) in pairs {
