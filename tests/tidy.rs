@@ -43,7 +43,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("ordered", &[]),
     ("timeout", &[]),
     ("page", &[]),
-    ("format", &["record"]),
+    ("format", &["record", "sys"]),
     ("fs", &["sys"]),
     ("json", &["format", "record", "text"]),
     ("api", &["fs", "record", "text"]),

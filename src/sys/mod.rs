@@ -1,4 +1,5 @@
-//! Kernel calls that std and mio lack, and the only unsafe code: the calls that `rustix` lacks too, and raw mappings.
+//! Kernel calls that std and mio lack, and the only unsafe code: the calls that `rustix` lacks too,
+//! raw mappings, and the processor's checksum instruction.
 //!
 //! Every function here takes borrowed descriptors or files and returns values; none keeps a descriptor, and none is more than a
 //! call and the check of its result. [`crate::fs::disk`] and [`crate::net`] build on them.
@@ -19,6 +20,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 use socket2::SockRef;
 
+mod checksum;
 mod deprecated;
 #[cfg(target_os = "linux")]
 mod fast;
@@ -31,6 +33,7 @@ mod short_copies;
 #[cfg_attr(target_os = "macos", path = "macos.rs")]
 mod system;
 
+pub(crate) use checksum::crc32c;
 pub use deprecated::*;
 #[cfg(target_os = "linux")]
 pub use fast::*;

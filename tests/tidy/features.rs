@@ -38,5 +38,7 @@ fn a_feature_brings_what_its_modules_name() {
     }
     // `api` names the trait of `fs` and not its files, so `fs` asks for `sys` only with the broker.
     found.retain(|line| !line.starts_with("fs may name sys"));
+    // Without the broker, `format` takes its checksum from the crate.
+    found.retain(|line| !line.starts_with("format may name sys"));
     assert_none("features and layers", &found);
 }

@@ -250,7 +250,12 @@ pub(super) fn check_crc(head: &BatchHead, batch: &[u8]) -> Result<(), DecodeErro
 /// The checksum that the bytes of a whole batch have.
 #[inline]
 pub(super) fn crc(batch: &[u8]) -> u32 {
-    crc32c::crc32c(batch.get(CRC_FROM..).unwrap_or_default())
+    #[cfg(feature = "broker")]
+    use crate::sys::crc32c;
+    #[cfg(not(feature = "broker"))]
+    use crc32c::crc32c;
+
+    crc32c(batch.get(CRC_FROM..).unwrap_or_default())
 }
 
 /// Bytes of the whole batch, from its length field; `None` where no batch is that long.
