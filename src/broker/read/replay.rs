@@ -66,6 +66,28 @@ impl Readers {
         (room > self.replay_turn_bytes as u64).then(|| Box::new(Replay { unchecked, room }))
     }
 
+    /// Whether a partition that has changed would return recent records. Those that would not are
+    /// watched, so that their next record marks them as changed again.
+    fn has_new_live_records<F: Fs>(&mut self, logs: &Logs<F>, fetch: &mut BatchFetch) -> bool {
+        let mut last = None;
+        while let Some(index) = fetch.changed.pop() {
+            if let Some(slot) = fetch.slots.get_mut(index)
+                && let Some(part) = &slot.part
+                && let Ok(key) = Self::key_of_part(logs, part, &mut last)
+                && let Some(log) = logs.log(key)
+            {
+                slot.is_changed = false;
+                let has_records = part.offset < log.read_end(fetch.options.isolation);
+                if has_records && !log.needs_check(part.offset) {
+                    return true;
+                }
+                let watcher = (fetch.connection, index);
+                self.waiters.fetches.watch(slot, key, watcher);
+            }
+        }
+        false
+    }
+
     /// Runs this turn's checks. Returns whether the fetch waits for more; it is then woken again.
     #[inline(never)]
     pub(super) fn continue_replay<F: Fs>(
@@ -75,8 +97,10 @@ impl Readers {
         fetch: &mut BatchFetch,
         now: Now,
     ) -> bool {
-        let is_late = now.mono >= fetch.requested + WAIT_MAX;
-        let Some(replay) = fetch.replay.as_mut().filter(|_| !is_late) else {
+        if now.mono >= fetch.requested + WAIT_MAX || self.has_new_live_records(logs, fetch) {
+            fetch.replay = None;
+        }
+        let Some(replay) = &mut fetch.replay else {
             return false;
         };
         // Each byte is charged for its read and for its checksum.

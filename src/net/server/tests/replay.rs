@@ -111,6 +111,20 @@ fn recent_records_do_not_wait_for_the_checks_of_other_partitions() {
 }
 
 #[test]
+fn only_a_new_record_that_the_fetch_can_return_ends_the_wait_for_checks() {
+    for (partition, is_live) in [(0, true), (1, false)] {
+        let (mut rig, files) = with_old_records();
+        files.set_cold(1000);
+        let reader = rig.connect(encoded(&request(BATCHES), 12));
+        rig.settle();
+        assert!(!has_output(&reader));
+        rig.lines(format!("PUT t/{partition} fresh\n"));
+        assert_eq!(has_output(&reader), is_live);
+        assert_eq!(reader.text().contains("fresh"), is_live);
+    }
+}
+
+#[test]
 fn a_replay_waits_for_partitions_that_are_being_loaded() {
     let (mut rig, files) = with_old_records();
     files.set_cold(20);
