@@ -41,6 +41,11 @@ impl Residency {
         self.ranges.push(offsets);
     }
 
+    /// Drops the results that end by `offset`, so that the next read there probes again.
+    pub(in crate::storage) fn forget_before(&mut self, offset: i64) {
+        self.ranges.retain(|range| range.end > offset);
+    }
+
     /// Notes that an offset is not in memory. Returns whether it must be read all the same.
     pub(in crate::storage) fn has_waited_too_long(&mut self, offset: i64, now: Duration) -> bool {
         // That reader has left.

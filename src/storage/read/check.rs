@@ -158,6 +158,13 @@ impl<F: Fs> Log<F> {
             (verified.position, verified.offset)
         };
 
+        // The pages that a replay has read only once are the first to be evicted.
+        if checked_ahead.is_some()
+            && let Some(residency) = &mut self.residency
+        {
+            residency.forget_before(next_offset);
+        }
+
         // Have the reader's next range checked in the background.
         if self.needs_check(next_offset) && !self.health.is_damaged {
             let next_bytes = end..segment_size.min(end.saturating_add(max_bytes));

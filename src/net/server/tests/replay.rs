@@ -136,6 +136,20 @@ fn a_replay_waits_for_partitions_that_are_being_loaded() {
 }
 
 #[test]
+fn a_repeated_replay_notices_that_its_records_have_left_memory() {
+    let (mut rig, files) = with_old_records();
+    let reader = rig.connect(encoded(&request(0), 12));
+    rig.settle();
+    assert_eq!(batch_counts(&reader), [16; 12]);
+    files.set_cold(20);
+    let reader = rig.connect(encoded(&request(0), 12));
+    rig.settle();
+    assert!(!has_output(&reader));
+    (0..5).for_each(|_| rig.pass_millisecond());
+    assert_eq!(batch_counts(&reader), [16; 12]);
+}
+
+#[test]
 fn a_topic_that_is_deleted_during_the_checks_returns_no_records() {
     let (mut rig, _) = with_old_records();
     let reader = rig.connect(encoded(&request(0), 12));
