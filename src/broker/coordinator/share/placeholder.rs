@@ -3,7 +3,7 @@
 //! only a placeholder, which takes the partitions and settings of such a request.
 
 use super::dead_letters::{TOPIC_CONFIGS, check_keeps_dead_letters};
-use crate::api::{ConnectionId, Now, RequestError};
+use crate::api::{ConnectionId, ErrorCode, Now, RequestError};
 use crate::broker::configs::Overrides;
 use crate::broker::logs::registry::Topic;
 use crate::broker::{Broker, Outcome};
@@ -42,7 +42,11 @@ impl<F: Fs> Broker<F> {
         let overrides = Overrides::of_topic(with_topic_configs(configs))?;
         self.store.check_overrides(&topic.overrides, &overrides)?;
         let config = self.store.logs.in_force(Some(&overrides)).log_config();
-        check_keeps_dead_letters(&topic.name, &config)?;
+        // A setup that ignores existing topics continues, with the placeholder's settings.
+        check_keeps_dead_letters(&topic.name, &config).map_err(|error| {
+            let message = format!("topic {} already exists; {}", topic.name, error.message);
+            RequestError::new(ErrorCode::TopicExists, message)
+        })?;
         let had = topic.partition_count();
         self.store
             .check_limits(&topic.name, partitions.unwrap_or(had), had)

@@ -194,6 +194,15 @@ fn a_creation_that_meets_a_disk_error_can_be_repeated_on_a_placeholder() {
 }
 
 #[test]
+fn a_placeholder_already_exists_for_settings_that_would_lose_dead_letters() {
+    let mut rig = Rig::with_placeholder(2);
+    for config in [("cleanup.policy", "compact"), ("record.version", "1")] {
+        let error = rig.error(&create("dead", None, &[config]));
+        assert_eq!(error.code, ErrorCode::TopicExists, "{error}");
+    }
+}
+
+#[test]
 fn a_placeholder_keeps_dead_letters_whatever_the_defaults_are() {
     for count in [1, 2, 3] {
         let mut rig = Rig::with_placeholder(2);
