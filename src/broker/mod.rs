@@ -230,8 +230,14 @@ impl<F: Fs> Broker<F> {
         outcome
     }
 
+    /// The connection's peer has sent EOF. It may still read, or be dead.
+    pub(crate) fn note_eof(&mut self, connection: ConnectionId) {
+        self.groups.shares.half_closed.insert(connection);
+    }
+
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
+        self.groups.shares.half_closed.remove(&connection);
         self.store.readers.waiters.fetches.close(connection);
         self.coordinator().end_share_wait(connection);
         self.coordinator().disconnect_worker(connection);

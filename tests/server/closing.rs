@@ -121,6 +121,35 @@ fn a_killed_workers_waiting_take_uses_no_delivery() {
 }
 
 #[test]
+fn a_killed_workers_waiting_take_blocks_no_reset_of_its_queue() {
+    let (_dir, server) = start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("PUT t job"), "OK 0 0");
+    let mut worker = server.client();
+    worker.send("TAKE q t from=latest wait=600000\n");
+    catch_up(&mut client);
+    assert!(client.ask("COMMIT q t 0").starts_with("ERR "));
+    drop(worker);
+    catch_up(&mut client);
+    assert_eq!(client.ask("COMMIT q t 0"), "OK");
+    let (_, jobs) = client.list("TAKE q t wait=20000");
+    assert_eq!(jobs[0].split('\t').nth(1), Some("1"));
+}
+
+#[test]
+fn a_half_closed_take_does_not_bring_a_deleted_queue_back() {
+    let (_dir, server) = start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("CREATE t"), "OK");
+    let mut worker = half_closed(&server, "TAKE q t wait=600000\n");
+    catch_up(&mut client);
+    assert_eq!(client.ask("FORGET q"), "OK");
+    assert_eq!(client.ask("PUT t job"), "OK 0 0");
+    assert_eq!(worker.rest(), "OK 0\n");
+    assert_eq!(client.list("GROUPS").0, "OK 0");
+}
+
+#[test]
 fn a_job_counts_if_its_worker_resets_the_connection_after_the_reply() {
     let (_dir, server) = start(&[]);
     let mut client = server.client();

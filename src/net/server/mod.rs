@@ -224,6 +224,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
         if let Some(connection) = self.table.get_mut(slot) {
             connection.handle_event(readiness);
+            if readiness.read_closed {
+                self.broker.note_eof(connection.session.id());
+            }
             self.table.enqueue(slot);
         }
     }

@@ -92,6 +92,9 @@ pub(in crate::broker) struct Shares {
     pub(in crate::broker) sessions: sessions::Sessions,
     pub(in crate::broker) cache: cache::Cache,
     takes: HashMap<ConnectionId, Rc<PendingTake>>,
+    /// The connections that have sent EOF. Their workers may be dead, so a waiting TAKE does not
+    /// make them members.
+    pub(in crate::broker) half_closed: BTreeSet<ConnectionId>,
     /// When each partition was last served first, as a serial number.
     served: BTreeMap<ShareId, u64>,
     last_served: u64,
@@ -122,6 +125,7 @@ impl Shares {
             last_group: old.last_group,
             sessions: old.sessions,
             takes: old.takes,
+            half_closed: old.half_closed,
             last_receipt: old.last_receipt,
 
             counters: old.counters,
@@ -400,6 +404,14 @@ impl Shares {
         self.takes.get(&connection)
     }
 
+    /// Whether the queue of a waiting TAKE was deleted, which is possible after its EOF.
+    pub(in crate::broker) fn has_lost_its_queue(&self, connection: ConnectionId) -> bool {
+        self.half_closed.contains(&connection)
+            && self
+                .pending_take(connection)
+                .is_some_and(|take| self.in_topic(&take.group, &take.topic).is_empty())
+    }
+
     pub(in crate::broker) fn park_take(
         &mut self,
         connection: ConnectionId,
@@ -454,7 +466,8 @@ impl Groups {
             connections.extend(
                 holding.filter_map(|(connection, id)| Some((connection, &*shares.get(id)?.topic))),
             );
-            connections.extend(group.waiting.iter().filter_map(|&connection| {
+            let waiting = group.waiting.difference(&shares.half_closed);
+            connections.extend(waiting.filter_map(|&connection| {
                 Some((connection, &*shares.pending_take(connection)?.topic))
             }));
         }
