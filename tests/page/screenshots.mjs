@@ -53,7 +53,7 @@ test('screenshots', async () => {
   await open('#/group/recommendations');
   await page.getByRole('table', { name: 'Members' }).waitFor();
   await page.locator('.verdict').waitFor();
-  await save('group', 860);
+  await save('group', 900);
 
   await open('#/topic/page-views/explain');
   await page.getByRole('figure').waitFor();
