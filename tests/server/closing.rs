@@ -137,15 +137,27 @@ fn a_killed_workers_waiting_take_blocks_no_reset_of_its_queue() {
 }
 
 #[test]
+fn a_reset_wakes_a_half_closed_take() {
+    let (_dir, server) = start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("PUT t job"), "OK 0 0");
+    let mut worker = half_closed(&server, "TAKE q t from=latest wait=600000\n");
+    catch_up(&mut client);
+    assert_eq!(client.ask("COMMIT q t 0"), "OK");
+    assert!(worker.rest().ends_with("\tjob\n"));
+}
+
+#[test]
 fn a_half_closed_take_does_not_bring_a_deleted_queue_back() {
     let (_dir, server) = start(&[]);
     let mut client = server.client();
     assert_eq!(client.ask("CREATE t"), "OK");
-    let mut worker = half_closed(&server, "TAKE q t wait=600000\n");
+    let workers = [(); 3].map(|()| half_closed(&server, "TAKE q t wait=600000\n"));
     catch_up(&mut client);
     assert_eq!(client.ask("FORGET q"), "OK");
-    assert_eq!(client.ask("PUT t job"), "OK 0 0");
-    assert_eq!(worker.rest(), "OK 0\n");
+    for mut worker in workers {
+        assert_eq!(worker.rest(), "OK 0\n");
+    }
     assert_eq!(client.list("GROUPS").0, "OK 0");
 }
 

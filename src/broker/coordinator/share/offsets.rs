@@ -295,7 +295,13 @@ impl<F: Fs> Coordinator<'_, F> {
             let shares = &mut self.groups.shares;
             shares.run_timers(&self.groups.configs, clock.now().mono);
             for id in std::mem::take(&mut shares.woken) {
-                self.store.readers.waiters.wake_queued(id.key, id.group, 0);
+                let waiters = &mut self.store.readers.waiters;
+                if shares.get(id).is_some() {
+                    waiters.wake_queued(id.key, id.group, 0);
+                } else {
+                    // The waiters of a deleted partition do not pass their turn on.
+                    waiters.wake_all_queued(id.key);
+                }
             }
         }
     }

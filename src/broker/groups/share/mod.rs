@@ -308,6 +308,7 @@ impl Shares {
             self.chains.remove(&id);
             self.served.remove(&id);
             self.cache.remove(id);
+            self.woken.insert(id);
         }
     }
 
