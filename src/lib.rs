@@ -24,6 +24,7 @@
 // The hidden modules are the program's own parts. Their released items stay public: see tests/api.
 
 #![deny(unsafe_code)]
+#![cfg_attr(all(test, fuzzing), no_main)]
 #![cfg_attr(
     not(feature = "cli"),
     allow(
@@ -67,6 +68,8 @@ mod entropy;
 pub mod format;
 #[doc(hidden)]
 pub mod fs;
+#[cfg(all(feature = "cli", test))]
+mod fuzz;
 #[doc(hidden)]
 pub mod json;
 #[cfg(feature = "cli")]
@@ -135,3 +138,7 @@ pub struct ClientPage;
 #[cfg(test)]
 #[path = "../tests/harness/long.rs"]
 mod long;
+
+// `fuzz` shares a file with the engine's tests, which use this name.
+#[cfg(all(feature = "cli", test))]
+extern crate self as mini_broker;

@@ -125,7 +125,7 @@ impl Source {
 
     /// Whether it is a test module below `src/`.
     fn is_test(&self) -> bool {
-        self.path.contains("/tests") || self.module() == "sim"
+        self.path.contains("/tests") || self.path.contains("/fuzz") || self.module() == "sim"
     }
 
     /// Its lines with their numbers. Comments and top-level items with `#[cfg(test)]` are blank.

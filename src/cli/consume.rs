@@ -9,7 +9,7 @@ mod jobs;
 mod output;
 mod queue;
 mod read_ahead;
-mod template;
+pub(super) mod template;
 #[cfg(test)]
 mod tests;
 mod window;

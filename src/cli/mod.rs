@@ -14,6 +14,8 @@ pub mod dump;
 mod explain;
 mod failure;
 mod faults;
+#[cfg(test)]
+pub(crate) mod fuzz;
 pub mod groups;
 mod help;
 mod http;

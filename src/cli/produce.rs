@@ -13,6 +13,9 @@ mod places;
 mod transaction;
 mod unencoded;
 
+#[cfg(test)]
+pub(crate) use load::fuzz;
+
 use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;

@@ -25,6 +25,8 @@ mod admin;
 mod consumer;
 pub(crate) mod endpoint;
 mod error;
+#[cfg(all(feature = "cli", test))]
+pub(crate) mod fuzz;
 mod producer;
 pub(crate) mod wire;
 pub(crate) mod words;

@@ -24,6 +24,8 @@ mod batches;
 mod conflicts;
 mod copy;
 mod divergence;
+#[cfg(test)]
+pub(crate) mod fuzz;
 mod groups;
 mod journal;
 mod offset_map;

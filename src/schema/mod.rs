@@ -19,7 +19,7 @@ mod number;
 mod protobuf;
 mod sample;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod wire;
 
 #[cfg(feature = "cli")]

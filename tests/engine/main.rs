@@ -11,7 +11,6 @@ mod claims;
 mod cleaning;
 mod faults;
 mod format_golden;
-mod fuzz;
 mod indexes;
 mod kafka_partitions;
 mod life;

@@ -7,8 +7,5 @@ fn the_repository_is_one_package() {
     let directories = [".ci", ".github", "benches", "docs", "src", "tests"].iter();
     let manifests = directories.flat_map(|directory| sources(directory, "/Cargo.toml"));
     let found: Vec<String> = manifests.map(|manifest| manifest.path).collect();
-    assert_none(
-        "manifests that need another name, as tests/engine/fuzz/cargo/manifest.toml",
-        &found,
-    );
+    assert_none("manifests that need another name", &found);
 }

@@ -39,4 +39,4 @@ pub(crate) use writing::fence::is_replaced;
 pub(crate) use writing::job::Job;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

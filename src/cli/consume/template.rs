@@ -7,7 +7,7 @@ use crate::json::integer;
 
 /// A parsed format string.
 #[derive(Debug, Clone)]
-pub(super) struct Template(Vec<Part>);
+pub(in crate::cli) struct Template(Vec<Part>);
 
 #[derive(Debug, Clone, Copy)]
 enum Part {

@@ -92,6 +92,10 @@ impl Write for Stream {
 
 /// Connects to one of the addresses that the name has; each gets its part of the time.
 fn connect(address: &Address, until: Instant) -> io::Result<Socket> {
+    #[cfg(all(feature = "cli", test))]
+    if let Some(socket) = crate::client::fuzz::connect(address) {
+        return socket.map(Socket::Unix);
+    }
     let Address::Tcp(name) = address else {
         return address.connect();
     };

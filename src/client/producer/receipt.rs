@@ -20,7 +20,7 @@ pub struct Placed {
 
 impl Placed {
     /// Parses the `OK` of a PRODUCE, or of a BATCH for its first record.
-    pub(super) fn parse(line: &[u8]) -> Result<Self, Error> {
+    pub(in crate::client) fn parse(line: &[u8]) -> Result<Self, Error> {
         let [partition, offset] = numbers(line)?;
         let partition = u32::try_from(partition).map_err(|_| Error::unexpected(line))?;
         Ok(Self { partition, offset })

@@ -120,6 +120,22 @@ macro_rules! apis {
                 }
             }
 
+            /// The fields of a request.
+            pub(crate) fn shape(key: i16) -> &'static super::fuzz::Shape {
+                match key {
+                    $( $key => <$module::$request as super::fuzz::Shaped>::SHAPE, )*
+                    _ => panic!("{key}"),
+                }
+            }
+
+            /// Whether the frame decodes as a response of that API.
+            pub(crate) fn is_response(key: i16, frame: &[u8], call: super::Call) -> bool {
+                match key {
+                    $( $key => super::client::decode_response::<$module::$response>(frame, call).is_ok(), )*
+                    _ => false,
+                }
+            }
+
             /// Decodes a response and prints it.
             pub(crate) fn debug_response(key: i16, frame: &[u8], call: super::Call) -> String {
                 match key {

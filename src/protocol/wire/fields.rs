@@ -53,6 +53,20 @@ macro_rules! messages {
             }
         }
 
+        #[cfg(test)]
+        const _: () = {
+            use $crate::protocol::wire::fuzz::{Shape, Shaped};
+
+            impl $(<$life>)? Shaped for $name $(<$life>)? {
+                #[allow(unused_variables, reason = "some structures are the same in all versions")]
+                const SHAPE: &'static Shape = &Shape::Structure(|version| [$((
+                    stringify!($field),
+                    <$type>::SHAPE,
+                    $(($versions).contains(&version) &&)? stringify!($($($tag)?)?).is_empty(),
+                )),*].to_vec());
+            }
+        };
+
         const _: () = {
             use $crate::protocol::wire::reader::{Decode, Fault, Reader};
             use $crate::protocol::wire::inspect::{Inspect, Value, Visitor};

@@ -18,6 +18,8 @@ mod fields;
 mod apis;
 pub(crate) mod client;
 mod errors;
+#[cfg(test)]
+pub(crate) mod fuzz;
 pub(super) mod inspect;
 pub mod messages;
 mod old_errors;

@@ -154,15 +154,15 @@ impl<T: Sample> Sample for crate::api::SmallList<T> {
 }
 
 /// A frame of frames.txt, without its size.
-struct Vector {
-    key: i16,
-    version: i16,
-    is_request: bool,
+pub(crate) struct Vector {
+    pub(crate) key: i16,
+    pub(crate) version: i16,
+    pub(crate) is_request: bool,
     is_full: bool,
-    frame: Vec<u8>,
+    pub(crate) frame: Vec<u8>,
 }
 
-fn vectors() -> Vec<Vector> {
+pub(crate) fn vectors() -> Vec<Vector> {
     let mut vectors = Vec::new();
     for line in FRAMES.lines() {
         let words: Vec<&str> = line.split(' ').collect();

@@ -7,7 +7,8 @@
 )]
 
 mod avro;
-mod fuzz;
+#[cfg(feature = "cli")]
+pub(crate) mod fuzz;
 mod identity;
 mod java;
 mod json_schema;

@@ -10,6 +10,7 @@ mod checkpoints;
 mod fence;
 mod files;
 mod full;
+pub(crate) mod fuzz;
 mod history;
 mod listings;
 mod memory;

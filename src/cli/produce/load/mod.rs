@@ -7,6 +7,8 @@ mod csv;
 mod dates;
 mod documents;
 mod feed;
+#[cfg(test)]
+pub(crate) mod fuzz;
 mod layout;
 mod rows;
 mod scanner;
@@ -59,7 +61,17 @@ pub(super) fn run(
         return Err("--epoch-unit needs --schema or --key-schema".to_owned());
     }
     let preview = source::Preview::of_stdin();
-    let source = source::open(Box::new(stdio::stdin()), args.encoding)?;
+    load(Box::new(stdio::stdin()), preview, args, schemas, to)
+}
+
+fn load(
+    input: Box<dyn io::Read + Send>,
+    preview: Option<source::Preview>,
+    args: &LoadArgs,
+    schemas: &Schemas,
+    to: &mut dyn Destination,
+) -> Result<(), String> {
+    let source = source::open(input, args.encoding)?;
     let (count, noun) = if args.input == Some(Format::Csv) {
         (
             csv::load(source, preview.as_ref(), args, schemas, to)?,

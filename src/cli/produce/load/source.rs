@@ -97,8 +97,8 @@ fn read_magic(source: &mut Source) -> Result<Vec<u8>, String> {
 /// A second reader of stdin, with its own position.
 #[derive(Clone)]
 pub(super) struct Preview {
-    file: Arc<File>,
-    position: u64,
+    pub(super) file: Arc<File>,
+    pub(super) position: u64,
 }
 
 impl Preview {

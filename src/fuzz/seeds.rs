@@ -1,8 +1,10 @@
-//! Random input: good examples, and what chance makes of them.
-#![forbid(unsafe_code)]
+//! Valid inputs for the entry points of the codecs and the storage.
 
-use mini_broker::format::Layout;
-use mini_broker::record::Record;
+use fastrand::Rng;
+
+use crate::format::Layout;
+use crate::protocol::wire::tests::vectors;
+use crate::record::Record;
 
 /// Requests of which sessions are made.
 const REQUESTS: [&[u8]; 35] = [
@@ -59,49 +61,56 @@ const TEXTS: [&[u8]; 12] = [
     b"16MiB",
 ];
 
-/// Input for an entry point.
-pub(crate) fn input(entry: &str, random: &mut fastrand::Rng) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    match entry {
-        "session" => {
-            bytes.push(random.u8(..));
-            bytes.extend(
-                (0..random.usize(1..12))
-                    .flat_map(|_| *random.choice(&REQUESTS).unwrap_or(&&b""[..])),
-            );
+/// Collects the distinct results of `count` calls.
+pub(super) fn generate(count: usize, make: fn(&mut Rng) -> Vec<u8>) -> Vec<Vec<u8>> {
+    let mut random = Rng::with_seed(1);
+    let mut inputs = Vec::new();
+    for _ in 0..count {
+        let input = make(&mut random);
+        if !inputs.contains(&input) {
+            inputs.push(input);
         }
-        "record" => bytes = record(random),
-        "index" => {
-            bytes.push(random.u8(..));
-            for _ in 0..random.usize(..20) {
-                bytes.extend_from_slice(&random.u32(..40).to_be_bytes());
-                bytes.extend_from_slice(&random.u32(..1000).to_be_bytes());
-            }
-        }
-        "text_file" | "config" => {
-            bytes.push(random.u8(..));
-            bytes.extend_from_slice(random.choice(&TEXTS).unwrap_or(&&b""[..]));
-        }
-        "security" => bytes.extend(
-            random
-                .choice(SECURITY)
-                .unwrap_or_default()
-                .replace("KEY", &format!("{:A>44}", "="))
-                .bytes(),
-        ),
-        "message_set" => bytes = message_bodies(random),
-        "kafka" => bytes = kafka(random),
-        _ => bytes.extend((0..6 * random.usize(1..6)).map(|_| random.u8(..))),
     }
-    for _ in 0..random.usize(..4) {
-        damage(&mut bytes, random);
+    inputs
+}
+
+pub(super) fn session(random: &mut Rng) -> Vec<u8> {
+    let mut bytes = vec![random.u8(..)];
+    for _ in 0..random.usize(1..12) {
+        bytes.extend(random.choice(REQUESTS).unwrap());
     }
     bytes
 }
 
+pub(super) fn index(random: &mut Rng) -> Vec<u8> {
+    let mut bytes = vec![random.u8(..)];
+    for _ in 0..random.usize(..20) {
+        bytes.extend(random.u32(..40).to_be_bytes());
+        bytes.extend(random.u32(..1000).to_be_bytes());
+    }
+    bytes
+}
+
+pub(super) fn text_file(random: &mut Rng) -> Vec<u8> {
+    [&[random.u8(..8)], random.choice(TEXTS).unwrap()].concat()
+}
+
+pub(super) fn config() -> Vec<Vec<u8>> {
+    TEXTS.map(Vec::from).into()
+}
+
+pub(super) fn security() -> Vec<Vec<u8>> {
+    let key = format!("{:A>44}", "=");
+    SECURITY.map(|text| text.replace("KEY", &key).into()).into()
+}
+
+pub(super) fn directory(random: &mut Rng) -> Vec<u8> {
+    (0..6 * random.usize(1..6)).map(|_| random.u8(..)).collect()
+}
+
 /// A stored entry.
-fn record(random: &mut fastrand::Rng) -> Vec<u8> {
-    let field = |random: &mut fastrand::Rng| -> Option<Vec<u8>> {
+pub(super) fn record(random: &mut Rng) -> Vec<u8> {
+    let field = |random: &mut Rng| -> Option<Vec<u8>> {
         random
             .bool()
             .then(|| (0..random.usize(..50)).map(|_| random.u8(..)).collect())
@@ -127,21 +136,40 @@ fn record(random: &mut fastrand::Rng) -> Vec<u8> {
     bytes
 }
 
-/// A request that Kafka's own client wrote.
-fn kafka(random: &mut fastrand::Rng) -> Vec<u8> {
-    let frames = include_str!("../../data/kafka/wire/frames.txt").lines();
-    let requests: Vec<&str> = frames.filter(|line| line.contains("request")).collect();
-    let line = random.choice(&requests).expect("the file is not empty");
-    let words: Vec<&str> = line.split(' ').collect();
-    let version = |word: &str| word.parse::<u16>().expect("a version");
-    let version = random.u16(version(words[1])..=version(words[2]));
-    let hex = words[5].replace("vvvv", &format!("{version:04x}"));
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("two digits");
-    (0..hex.len()).step_by(2).map(byte).collect()
+/// Requests that Kafka's own classes wrote.
+pub(super) fn kafka_requests() -> Vec<Vec<u8>> {
+    let requests = vectors().into_iter().filter(|vector| vector.is_request);
+    requests.map(|vector| vector.frame).collect()
+}
+
+/// Responses that Kafka's own classes wrote, each after a byte for its API key and its version.
+pub(crate) fn kafka_responses() -> Vec<Vec<u8>> {
+    let mut inputs = Vec::new();
+    for vector in vectors().iter().filter(|vector| !vector.is_request) {
+        let call = [vector.key, vector.version].map(|number| u8::try_from(number).unwrap());
+        inputs.push([&call[..], &vector.frame].concat());
+    }
+    inputs
+}
+
+/// Small batches that Kafka stored, with all codecs and with transactions.
+pub(crate) fn batches() -> Vec<Vec<u8>> {
+    let mut batches = Vec::new();
+    for partition in ["fixture-0", "fixture-1", "fixture-2", "table-0", "tx-0"] {
+        let path = super::test_path(&format!("data/kafka/{partition}/{:020}.log", 0));
+        let segment = std::fs::read(path).unwrap();
+        let mut rest = segment.as_slice();
+        while let Ok((_, batch)) = crate::format::batch::check(rest) {
+            batches.push(batch.to_vec());
+            rest = &rest[batch.len()..];
+        }
+    }
+    batches.retain(|batch| batch.len() < 2048);
+    batches
 }
 
 /// Messages of format 0 or 1 from their magic on, separated by LF.
-fn message_bodies(random: &mut fastrand::Rng) -> Vec<u8> {
+pub(super) fn message_bodies(random: &mut Rng) -> Vec<u8> {
     let magic = random.u8(..2);
     let bodies = (0..random.usize(1..5)).map(|_| {
         let mut body = vec![magic, 0];
@@ -155,41 +183,6 @@ fn message_bodies(random: &mut fastrand::Rng) -> Vec<u8> {
         body
     });
     bodies.collect::<Vec<_>>().join(&b'\n')
-}
-
-/// One change.
-fn damage(bytes: &mut Vec<u8>, random: &mut fastrand::Rng) {
-    if bytes.is_empty() {
-        return;
-    }
-    let at = random.usize(..bytes.len());
-    match random.u8(..8) {
-        0 => bytes.truncate(at),
-        1 => bytes.insert(at, random.u8(..)),
-        2 => {
-            bytes.remove(at);
-        }
-        3 => {
-            // A number where there was one, or where there was none.
-            let text = random.choice(&[
-                "-1",
-                "0",
-                "9223372036854775807",
-                "4294967296",
-                "99999999999999999999",
-            ]);
-            bytes.splice(at..at, text.unwrap_or(&"").bytes());
-        }
-        4 => {
-            let again: Vec<u8> = bytes[at..].to_vec();
-            bytes.extend_from_slice(&again);
-        }
-        5 => {
-            let end = (at + 4).min(bytes.len());
-            bytes[at..end].fill(*random.choice(&[0, 0xff, 0x7f]).unwrap_or(&0));
-        }
-        _ => bytes[at] ^= 1 << random.u8(..8),
-    }
 }
 
 /// Entries of the security file, and SASL exchanges.
