@@ -76,6 +76,7 @@ pub(crate) fn escape_java(value: &str) -> String {
         match u8::try_from(unit) {
             Ok(b'\\') => out.push_str("\\\\"),
             Ok(b'\n') => out.push_str("\\n"),
+            Ok(b' ') if out.is_empty() => out.push_str("\\ "),
             Ok(byte @ b' '..=b'~') => out.push(byte.into()),
             _ => _ = write!(out, "\\u{unit:04x}"),
         }

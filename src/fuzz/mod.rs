@@ -17,6 +17,7 @@
 
 mod codecs;
 mod filter;
+mod findings;
 mod input;
 #[cfg(fuzzing)]
 mod libfuzzer;
