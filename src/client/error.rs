@@ -191,7 +191,7 @@ impl fmt::Display for Error {
             } => write!(
                 f,
                 "{topic}/{partition} is damaged: {} cannot be read",
-                offsets_text(*offset, next - 1)
+                offsets_text(*offset, next.saturating_sub(1))
             ),
             Self::Reset {
                 topic,

@@ -8,3 +8,30 @@ fn check(entry: &str, input: impl AsRef<[u8]>) {
 fn a_leading_space_survives_a_java_properties_file() {
     check("settings", " ");
 }
+
+#[test]
+fn the_client_survives_a_line_with_an_impossible_offset() {
+    for offset in [-1, i64::MAX] {
+        let fields =
+            format!(r#""partition":0,"offset":{offset},"timestamp":0,"key":"","value":"""#);
+        check("client", format!("\x0eOK 0\nOK\n{{{fields}}}\n"));
+    }
+}
+
+#[test]
+fn the_client_describes_damage_at_any_offset() {
+    check(
+        "client",
+        format!("\x0eOK 0\nOK\n# corrupt 0 0 {}\n", i64::MIN),
+    );
+}
+
+#[test]
+fn the_client_survives_damage_after_the_largest_offset() {
+    let mut batch = super::seeds::batches().swap_remove(0);
+    let last_delta = i32::from_be_bytes(*batch[23..].first_chunk().unwrap());
+    batch[..8].copy_from_slice(&(i64::MAX - i64::from(last_delta)).to_be_bytes());
+    batch.push(0);
+    let responses = format!("\x0fOK 1\nOK 1 1\nOK {} 0 1 1\n", batch.len());
+    check("client", [responses.as_bytes(), &batch].concat());
+}

@@ -176,7 +176,7 @@ impl Member<'_, '_> {
             return false;
         };
         let is_printed = record.offset < end && self.hashes.contains(&self.hash(record));
-        if !is_printed || record.offset + 1 == end {
+        if !is_printed || record.offset.saturating_add(1) == end {
             // From here on all is new.
             self.printed.remove(&record.partition);
         }
@@ -309,7 +309,7 @@ impl Member<'_, '_> {
     /// Prints what is wanted of what a poll gave.
     fn print_share(&mut self, records: Option<&Records>) -> Result<(), Stop> {
         for record in records.into_iter().flat_map(Records::iter) {
-            let next = record.offset + 1;
+            let next = record.offset.saturating_add(1);
             if record.offset >= self.end_of(record.partition) {
                 self.has_passed_over = true;
             } else if self.is_printed(&record) {

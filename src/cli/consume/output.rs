@@ -69,7 +69,8 @@ impl<'a> Run<'a> {
             self.write_line(record, &[None, None]);
         }
         self.counts.printed += 1;
-        self.printed.insert(record.partition, record.offset + 1);
+        self.printed
+            .insert(record.partition, record.offset.saturating_add(1));
         if self.out.len() >= OUT_BYTES {
             self.flush()?;
         }

@@ -413,7 +413,7 @@ impl Member {
         };
         match read(line, &self.topic, &mut into.chunk)? {
             Line::Record(partition, offset) => {
-                self.positions.insert(partition, offset + 1);
+                self.positions.insert(partition, offset.saturating_add(1));
                 into.last.insert(partition, offset);
                 into.count += 1;
             }

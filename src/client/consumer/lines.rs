@@ -67,7 +67,7 @@ fn plain(line: &[u8]) -> Option<(u32, i64, Record<'_>)> {
         headers: &[],
     };
     let partition = u32::try_from(partition).ok()?;
-    (rest == b"}").then_some((partition, offset, record))
+    (rest == b"}" && offset >= 0).then_some((partition, offset, record))
 }
 
 /// A number at the start, and what is behind it.
@@ -166,6 +166,9 @@ struct Fields<'a> {
 impl Fields<'_> {
     /// Appends it to a chunk; `None` where it does not hold together.
     fn put(&self, chunk: &mut Chunk) -> Option<()> {
+        if self.offset < 0 {
+            return None;
+        }
         let key = bytes(self.key.as_ref(), self.key_base64.as_ref())?;
         let value = bytes(self.value.as_ref(), self.value_base64.as_ref())?;
         let mut message = Message::to("");

@@ -28,7 +28,7 @@ impl Placed {
 
     /// The place so many records later.
     fn plus(self, records: u32) -> Self {
-        let offset = self.offset + i64::from(records);
+        let offset = self.offset.saturating_add(records.into());
         Self { offset, ..self }
     }
 }

@@ -80,7 +80,7 @@ impl Assigned {
         match chunk.check(slot.partition, len, first, self.options.check_crcs) {
             (Some(_), None) => slot.position = OffsetSpec::Offset(next),
             // The next fetch begins at the bad one, and the broker says how far the damage goes.
-            (Some(last), Some(_)) => slot.move_to(last + 1),
+            (Some(last), Some(_)) => slot.move_to(last.saturating_add(1)),
             (None, Some(_)) if slot.takes_batches => {
                 slot.takes_batches = false;
                 slot.move_to(first);
