@@ -35,3 +35,10 @@ fn the_client_survives_damage_after_the_largest_offset() {
     let responses = format!("\x0fOK 1\nOK 1 1\nOK {} 0 1 1\n", batch.len());
     check("client", [responses.as_bytes(), &batch].concat());
 }
+
+#[test]
+fn a_negative_record_count_does_not_overflow_in_mirror() {
+    let mut batch = [0; 61];
+    (batch[16], batch[57]) = (2, 0x80);
+    check("mirror", [&[0xff, 0][..], &batch].concat());
+}

@@ -160,6 +160,9 @@ impl<'a> Fetched<'a> {
                     return Err(fetched.unreadable(fetched.range.end, &error));
                 }
             };
+            if head.count < 0 {
+                return Err(fetched.unreadable(head.base_offset, &"its record count is negative"));
+            }
             rest = rest.get(bytes.len()..).unwrap_or_default();
             while let Some(txn) = upcoming.pop_if(|txn| txn.first_offset <= head.last_offset()) {
                 aborted.insert(txn.producer_id);
