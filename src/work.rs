@@ -31,6 +31,11 @@ pub(crate) fn charge(units: usize) {
     DONE.set(DONE.get().wrapping_add(units));
 }
 
+/// Records the work of an edit distance, which compares each pair of characters.
+pub(crate) fn charge_edit_distance(one: &str, other: &str) {
+    charge(2 * one.len() * other.len());
+}
+
 /// A limit on the work that is charged after its creation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {

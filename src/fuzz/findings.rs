@@ -42,3 +42,16 @@ fn a_negative_record_count_does_not_overflow_in_mirror() {
     (batch[16], batch[57]) = (2, 0x80);
     check("mirror", [&[0xff, 0][..], &batch].concat());
 }
+
+#[test]
+fn a_hundred_suggestions_use_up_the_work_budget_of_a_phase() {
+    let name = "x".repeat(64);
+    for (entry, input) in [
+        ("config", format!("{name}=1")),
+        ("settings", format!("refuse --error {name}")),
+    ] {
+        let budget = crate::work::Budget::new(crate::work::PHASE / 100);
+        check(entry, input);
+        assert!(budget.is_spent(), "{entry}: {}", budget.used());
+    }
+}

@@ -241,6 +241,7 @@ fn unknown(noun: &str, given: &str, names: &[&str], expected: &str) -> String {
     let wanted = fold(&given);
     let distances = names
         .iter()
+        .inspect(|name| crate::work::charge_edit_distance(&wanted, name))
         .map(|name| (strsim::osa_distance(&wanted, &fold(name)), name));
     match distances.min() {
         Some((distance, name)) if distance <= wanted.len() / 2 => {
