@@ -1,6 +1,8 @@
 //! The codecs that a record batch may be compressed with, each way.
 //!
-//! What comes out of a decoder is bounded by the caller's limit, and memory grows with what was decoded, never with what the input announces.
+//! The caller's limit bounds the output of a decoder, but not the decoder's own buffers. zstd
+//! reserves the window that a frame announces, up to 128 MiB. It writes only decoded bytes there,
+//! so the resident part stays within the limit plus one block, in addition to the output.
 
 #![forbid(unsafe_code)]
 

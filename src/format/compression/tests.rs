@@ -131,3 +131,15 @@ fn lz4_options_are_read_but_linked_blocks_only_from_disk() {
         assert_eq!(out, text);
     }
 }
+
+#[test]
+fn a_zstd_window_may_exceed_the_limit_but_not_128_mib() {
+    // A frame with a window descriptor and a block of one byte.
+    let decode = |window: u8| {
+        let frame = [0x28, 0xb5, 0x2f, 0xfd, 0, window, 9, 0, 0, b'x'];
+        decompress(Codec::Zstd, &frame, 1, &mut Vec::new())
+    };
+    let window_of_128_mib = (27 - 10) << 3;
+    assert_eq!(decode(window_of_128_mib), Ok(()));
+    assert!(decode(window_of_128_mib + 1).is_err());
+}
