@@ -55,3 +55,12 @@ fn a_hundred_suggestions_use_up_the_work_budget_of_a_phase() {
         assert!(budget.is_spent(), "{entry}: {}", budget.used());
     }
 }
+
+#[test]
+fn a_group_is_diagnosed_whatever_offset_it_has_committed() {
+    for offset in [i64::MIN, i64::MAX] {
+        let commit = format!("OffsetCommit 2 committed_offset={offset}");
+        let script = format!("{commit}\n{commit} partition_index=1\nFetch 11\nwait 22000");
+        check("kafka_connection", script);
+    }
+}

@@ -381,7 +381,8 @@ impl Evidence {
         }
         let delays = facts.partitions.iter().filter_map(|partition| {
             let (wait, times) = (self.waits.get(&partition.key)?, &self.arrival_times);
-            let (last, arrivals) = (partition.committed? - 1, times.get(&partition.key)?);
+            let last = partition.committed?.saturating_sub(1);
+            let arrivals = times.get(&partition.key)?;
             // After a restart of the broker, a running sink holds records of unknown age.
             let is_known = arrivals.is_observed(last) || last_change.is_some();
             (wait.position <= last && is_known).then(|| arrivals.age(last, now))

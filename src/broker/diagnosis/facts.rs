@@ -242,9 +242,9 @@ impl Partition<'_> {
     /// The producer of the open transaction at which the group has arrived.
     pub(super) fn blocked_by(&self) -> Option<i64> {
         // A marker can lie between the last record that was committed and the transaction.
-        let position = self
-            .fetch
-            .map_or(self.next + 1, |fetch| fetch.offset.max(self.next));
+        let position = self.fetch.map_or(self.next.saturating_add(1), |fetch| {
+            fetch.offset.max(self.next)
+        });
         self.held_by.filter(|_| position >= self.end)
     }
 
@@ -279,7 +279,8 @@ pub(super) fn missed_offsets(partitions: &[Partition<'_>]) -> u64 {
     overtaken.flatten().map(missed).sum()
 }
 
-/// The offsets from `from` up to `to`; 0 if there are none.
+/// The offsets from `from` up to `to`; 0 if there are none. No record has a negative offset,
+/// although a client can commit one.
 pub(super) fn distance(from: i64, to: i64) -> u64 {
-    u64::try_from(to.saturating_sub(from)).unwrap_or(0)
+    u64::try_from(to.saturating_sub(from.max(0))).unwrap_or(0)
 }

@@ -107,7 +107,8 @@ pub(super) fn gap_concern(
             format!("mini-broker groups reset --topic={partition} --to-offset {offset} --dry-run");
         commands.push(shell_command(&words, facts.group));
         let fetched = partition.fetch.map(|it| it.offset);
-        repeated += distance(gap.end, fetched.max(partition.committed).unwrap_or(gap.end));
+        let reached = fetched.max(partition.committed).unwrap_or(gap.end);
+        repeated = distance(gap.end, reached).saturating_add(repeated);
     }
     let scope = match all.len() {
         ..=RESETS_MAX => String::new(),

@@ -247,7 +247,7 @@ impl<'a> Case<'a> {
 
     /// The readings that fit a stall.
     fn stall_advice(&self, partition: &Partition<'_>) -> &'static str {
-        let is_one_short = |it: &Partition<'_>| it.committed.is_none() || it.next + 1 >= it.end;
+        let is_one_short = |it: &Partition<'_>| it.committed.is_none() || it.next >= it.end - 1;
         if partition.jobs.is_some() {
             "The workers are connected, but ask for no jobs. See their logs."
         } else if partition.fetch.is_none() && !self.is_fetching(partition) {

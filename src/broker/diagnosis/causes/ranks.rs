@@ -250,7 +250,7 @@ impl<'a> Case<'a> {
 
     fn earlier_loss(&self) -> Option<Concern> {
         let loss = self.loss(FRESH).or_else(|| {
-            let has_missed = |it: &Start| it.committed.is_some_and(|next| next + 1 < it.earliest);
+            let has_missed = |it: &Start| it.committed.is_some_and(|next| next < it.earliest - 1);
             let (partition, start) = self.fresh_starts().find(|(_, it)| has_missed(it))?;
             let evidence = notes::jump(partition, self.now)?;
             let advice = loss_advice(Some(partition));
@@ -288,7 +288,7 @@ impl<'a> Case<'a> {
             SAMPLE_INTERVAL
         };
         let is_short = |it: &Partition<'_>| {
-            it.next + 1 == it.end
+            it.next == it.end - 1
                 && it
                     .fetch
                     .is_some_and(|fetch| fetch.offset >= it.end || it.position.equal_starts > 1)
