@@ -64,3 +64,14 @@ fn a_group_is_diagnosed_whatever_offset_it_has_committed() {
         check("kafka_connection", script);
     }
 }
+
+#[test]
+fn an_absent_static_member_without_a_rebalance_timeout_lets_the_loop_sleep() {
+    let script = [
+        "JoinGroup 9 group_instance_id=i",
+        "wait 1000",
+        "JoinGroup 9 member_id= group_instance_id=j rebalance_timeout_ms=0",
+        "wait 12000",
+    ];
+    check("kafka_connection", script.join("\n"));
+}

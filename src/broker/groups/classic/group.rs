@@ -20,6 +20,10 @@ use crate::broker::groups::view::{AnyView, GroupView, MemberSession, owner_name}
 use crate::ordered::CollectTree;
 use crate::storage::data_dir::TopicUuid;
 
+/// The shortest interval between checks of a rebalance that only has absent static members. Their
+/// rebalance timeout may be 0, which would keep the event loop busy until their sessions end.
+const REJOIN_WAIT_MIN: Duration = Duration::from_millis(100);
+
 /// Answers to parked requests.
 pub(super) type Answers = Vec<(ConnectionId, MemberAnswer)>;
 
@@ -226,6 +230,7 @@ impl Group {
             .iter()
             .filter(|(_, member)| member.is_joining());
         let Some((first, _)) = joined.min_by_key(|(_, member)| member.number) else {
+            self.joining_until = self.joining_until.max(Some(mono + REJOIN_WAIT_MIN));
             return;
         };
         if !self
