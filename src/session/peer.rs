@@ -118,14 +118,17 @@ impl<F: Fs> Session<F> {
     pub(crate) fn note_delivered(&mut self, bytes: u64) {
         self.peer.delivered_bytes = bytes;
         if let Speaks::Lines(requests) = &mut self.speaks {
-            requests.client.jobs_in_flight.remove_delivered(bytes);
+            let jobs = &mut requests.client.jobs_in_flight;
+            // The last byte of a line is not required, because an unacknowledged FIN counts as one.
+            jobs.retain(|&(end, _)| end > bytes);
+            jobs.shrink_to_fit();
         }
     }
 
     /// The jobs of TAKE that had not reached the peer's machine at the last check.
     pub(crate) fn jobs_in_flight(&self) -> impl Iterator<Item = Receipt> {
         let client = self.lines().into_iter();
-        client.flat_map(|client| client.jobs_in_flight.receipts())
+        client.flat_map(|client| client.jobs_in_flight.iter().map(|&(_, receipt)| receipt))
     }
 
     fn has_jobs_in_flight(&self) -> bool {

@@ -12,7 +12,7 @@ mod transactions;
 use std::collections::VecDeque;
 
 use crate::api::outcome::{self, Exchange, Summary};
-use crate::api::{Asked, ErrorCode, Request, RequestError, Response};
+use crate::api::{Asked, ErrorCode, Request, RequestError, Response, share};
 use crate::auth::quota::Direction;
 use crate::auth::sasl::ScramServer;
 use crate::broker::{Caller, Inspection, Outcome, Preview};
@@ -23,7 +23,6 @@ use crate::protocol::line::{Limits, LineCodec, LineRequest, Parsed, TxnRequest};
 use crate::work;
 
 use self::appends::Unflushed;
-use self::queue::JobsInFlight;
 use self::reads::Parked;
 use self::stream::{Receipt, Stream};
 use super::request::{Decoded, Event, Growth, Profile, Protocol, Reading};
@@ -44,7 +43,10 @@ pub(crate) struct Client {
     stream: Option<Box<Stream>>,
     /// In the order in which they are sent.
     receipts: VecDeque<Receipt>,
-    pub(super) jobs_in_flight: JobsInFlight,
+    /// The jobs whose lines may not have reached the worker's machine, each with the position of
+    /// its line's LF in bytes of all output. Those that are left when the connection ends are
+    /// released, and their deliveries do not count.
+    pub(super) jobs_in_flight: VecDeque<(u64, share::Receipt)>,
     /// Between the two `SCRAM` requests.
     scram: Option<Box<ScramServer>>,
     /// Whether the append at the front of the input has started the creation of its topic.
@@ -71,7 +73,7 @@ impl Client {
             unflushed: Vec::new(),
             stream: None,
             receipts: VecDeque::new(),
-            jobs_in_flight: JobsInFlight::default(),
+            jobs_in_flight: VecDeque::new(),
             scram: None,
             creates_topic: false,
             in_transaction: false,

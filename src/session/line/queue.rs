@@ -1,7 +1,5 @@
 //! The verbs of work queues.
 
-use std::collections::VecDeque;
-
 use crate::api::share::{Ack, Jobs, Receipt};
 use crate::api::{RequestError, invalid_request};
 use crate::broker::Caller;
@@ -12,30 +10,6 @@ use crate::session::config_rows;
 use crate::session::request::{Event, Pending, Protocol};
 
 use super::{Client, Context, Step, appends};
-
-/// The jobs whose lines may not have reached the worker's machine. Those that are left when the
-/// connection ends are released, and their deliveries do not count.
-#[derive(Debug, Default)]
-pub(in crate::session) struct JobsInFlight {
-    /// Each with the position of its line's LF, in bytes of all output.
-    jobs: VecDeque<(u64, Receipt)>,
-}
-
-impl JobsInFlight {
-    pub(in crate::session) fn is_empty(&self) -> bool {
-        self.jobs.is_empty()
-    }
-
-    pub(in crate::session) fn receipts(&self) -> impl Iterator<Item = Receipt> {
-        self.jobs.iter().map(|&(_, receipt)| receipt)
-    }
-
-    /// The last byte of a line is not required, because an unacknowledged FIN counts as one.
-    pub(in crate::session) fn remove_delivered(&mut self, delivered_bytes: u64) {
-        self.jobs.retain(|&(end, _)| end > delivered_bytes);
-        self.jobs.shrink_to_fit();
-    }
-}
 
 pub(super) fn take<F: Fs>(
     request: &TakeRequest<'_>,
@@ -82,8 +56,7 @@ fn send_jobs<F: Fs>(jobs: &Jobs, taking: &Taking, context: &mut Context<'_, F>) 
     let line_ends = memchr::memchr_iter(b'\n', out.get(start..).unwrap_or_default()).skip(1);
     let ends = line_ends.map(|end| position + end as u64);
     let receipts = jobs.deliveries.iter().map(|delivery| delivery.receipt);
-    let in_flight = &mut context.client.jobs_in_flight;
-    in_flight.jobs.extend(ends.zip(receipts));
+    context.client.jobs_in_flight.extend(ends.zip(receipts));
     context.after_response()
 }
 
