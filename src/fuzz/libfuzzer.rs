@@ -39,8 +39,13 @@ fuzz_mutator!(|buffer: &mut [u8], len: usize, len_max: usize, seed: u32| {
     if random.u8(..3) == 0 {
         return fuzzer_mutate(buffer, len, len_max);
     }
+    // Most of a grown corpus is long, slow and invalid, so some mutations start from a seed again.
+    let start = match random.u8(..4) {
+        0 => random.choice(&*SEEDS).unwrap(),
+        _ => &buffer[..len],
+    };
     let other = random.choice(&*SEEDS).unwrap();
-    let mut input = mutate::mutate(&buffer[..len], other, &mut random);
+    let mut input = mutate::mutate(start, other, &mut random);
     input.truncate(len_max);
     buffer[..input.len()].copy_from_slice(&input);
     input.len()

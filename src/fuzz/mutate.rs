@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 /// The limits of integer types, times and floats.
-const NUMBERS: &str = "0 1 -1 255 32767 65536 2147483647 2147483648 -2147483648 4294967295
+const NUMBERS: &str = "0 1 2 3 -1 -2 255 32767 65536 2147483647 2147483648 -2147483648 4294967295
     4294967296 253402300800000 9223372036854775 9223372036854775807 -9223372036854775808
     18446744073709551615 18446744073709551616 170141183460469231731687303715884105727
     0.1 1e999 1e-999 1e2147483647 1e9223372036854775807 1e-9223372036854775808";
@@ -21,7 +21,16 @@ pub(super) fn mutate(input: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
         1 | 2 => with_other_value(input, other, random),
         _ => None,
     };
-    changed.unwrap_or_else(|| with_other_tokens(input, other, random))
+    changed.unwrap_or_else(|| with_other_line(input, other, random))
+}
+
+/// Changes the tokens of one line, so that a short line gets as many changes as a long one.
+fn with_other_line(input: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
+    let mut lines: Vec<_> = input.split(|&byte| byte == b'\n').collect();
+    let at = random.usize(..lines.len());
+    let changed = with_other_tokens(lines[at], other, random);
+    lines[at] = &changed;
+    lines.join(&b'\n')
 }
 
 /// Removes, repeats or inserts lines.
@@ -64,7 +73,7 @@ fn with_other_tokens(input: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
     let mut at = random.usize(..=own.len());
     let other = &other[random.usize(..=other.len())..];
     let byte = [random.u8(..)];
-    let (removed, inserted) = match random.u8(..10) {
+    let (removed, inserted) = match random.u8(..12) {
         0 => (random.usize(..12), Vec::new()),
         1 => (0, other[..random.usize(..=other.len().min(24))].to_vec()),
         2 => (random.usize(..2), vec![word(WORDS, random)]),
@@ -74,6 +83,11 @@ fn with_other_tokens(input: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
             let number = own[at..].iter().position(|token| token[0].is_ascii_digit());
             at += number.unwrap_or_default();
             (1, vec![word(NUMBERS, random)])
+        }
+        // The tokens from one up to its next occurrence are often a whole element of a list.
+        8 | 9 => {
+            let len = (1..own.len() - at).find(|&len| own[at + len] == own[at]);
+            (0, own[at..at + len.unwrap_or(0)].to_vec())
         }
         _ => {
             let wanted = own.get(at).map(|token| class(token[0]));
