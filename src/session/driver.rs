@@ -142,7 +142,8 @@ impl<F: Fs, P: Protocol> Context<'_, F, P> {
 
     /// Charges the work of the output after `start`. If that output exceeds the `room` in memory,
     /// removes it again, and has the request repeated when memory is free.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "every request calls it several times")]
+    #[inline(always)]
     fn limit_response(
         &mut self,
         step: &mut Step<F, P>,

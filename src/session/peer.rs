@@ -165,9 +165,13 @@ impl<F: Fs> Session<F> {
 
     #[inline]
     pub(super) fn end_futile_wait(&mut self, gate: &mut Gate<'_, F>) {
-        if !self.has_futile_wait() {
-            return;
+        if self.has_futile_wait() {
+            self.cut_wait_short(gate);
         }
+    }
+
+    #[cold]
+    fn cut_wait_short(&mut self, gate: &mut Gate<'_, F>) {
         if self.lines().is_some() && !self.peer.is_gone() {
             // It may still read, so it gets the response of a timeout.
             gate.caller(&mut self.identity)
