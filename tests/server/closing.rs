@@ -137,14 +137,16 @@ fn a_killed_workers_waiting_take_blocks_no_reset_of_its_queue() {
 }
 
 #[test]
-fn a_reset_wakes_a_half_closed_take() {
+fn a_reset_gives_no_job_to_a_half_closed_take() {
     let (_dir, server) = start(&[]);
     let mut client = server.client();
     assert_eq!(client.ask("PUT t job"), "OK 0 0");
     let mut worker = half_closed(&server, "TAKE q t from=latest wait=600000\n");
     catch_up(&mut client);
     assert_eq!(client.ask("COMMIT q t 0"), "OK");
-    assert!(worker.rest().ends_with("\tjob\n"));
+    assert_eq!(worker.rest(), "OK 0\n");
+    let (_, jobs) = client.list("TAKE q t");
+    assert_eq!(jobs[0].split('\t').nth(1), Some("1"));
 }
 
 #[test]

@@ -262,7 +262,7 @@ impl<F: Fs> Caller<'_, F> {
         let lines: Vec<_> = lines.collect();
         self.authorize_change(Read, resource)?
             .coordinator()
-            .set_share_starts(group, &starts, now)?;
+            .reset_share_starts(group, &starts, now)?;
         for line in lines {
             self.audit(line);
         }

@@ -283,6 +283,9 @@ impl<F: Fs> Coordinator<'_, F> {
             self.groups.drop_if_unused(place.group, place.topic);
         }
         for group in &deletions.groups {
+            if let Some(name) = self.groups.as_share(group) {
+                self.end_waiting_takes(name);
+            }
             self.groups.forget(group);
             self.groups.drop_empty_metadata(group);
         }

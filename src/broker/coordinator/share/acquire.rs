@@ -260,11 +260,6 @@ impl<F: Fs> Coordinator<'_, F> {
         now: Now,
     ) -> Result<Option<Jobs>, RequestError> {
         self.store.logs.check_state_logs()?;
-        if self.groups.shares.has_lost_its_queue(reader.connection) {
-            self.store.logs.find_topic(take.topic.as_bytes())?;
-            self.end_share_wait(reader.connection);
-            return Ok(Some(Jobs::default()));
-        }
         let config = self.groups.configs.share(&take.group);
         let isolation = config.isolation.unwrap_or(Isolation::Committed);
         let from = from

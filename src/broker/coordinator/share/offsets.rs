@@ -140,7 +140,7 @@ impl<F: Fs> Coordinator<'_, F> {
         }
     }
 
-    /// The partition for [`Self::set_share_starts`], and the offset limited to its log.
+    /// The partition for [`Self::reset_share_starts`], and the offset limited to its log.
     pub(in crate::broker) fn check_share_start(
         &mut self,
         group: &str,
@@ -166,11 +166,33 @@ impl<F: Fs> Coordinator<'_, F> {
     ) -> Result<(), RequestError> {
         self.check_share_idle(group).map_err(with_text_code)?;
         let start = self.check_share_start(group, target, offset)?;
-        self.set_share_starts(group, &[start], now)
+        self.reset_share_starts(group, &[start], now)
+    }
+
+    /// Changes start offsets from outside the group.
+    pub(in crate::broker) fn reset_share_starts(
+        &mut self,
+        group: &str,
+        starts: &[(PartitionKey, i64)],
+        now: Now,
+    ) -> Result<(), RequestError> {
+        self.set_share_starts(group, starts, now)?;
+        self.end_waiting_takes(group);
+        Ok(())
+    }
+
+    /// Has the group's waiting TAKEs return no jobs, for a reset or a deletion. Only half-closed
+    /// ones allow those changes, and their workers may be dead. They must neither take the jobs of
+    /// a reset nor create a deleted queue again.
+    pub(in crate::broker) fn end_waiting_takes(&mut self, group: &str) {
+        for connection in self.groups.shares.waiting(group) {
+            self.groups.shares.end_take(connection);
+            self.store.readers.waiters.wake_one(connection);
+        }
     }
 
     /// Makes all records from these offsets on undelivered, and all before them finished. No partition may occur twice.
-    pub(in crate::broker) fn set_share_starts(
+    fn set_share_starts(
         &mut self,
         group: &str,
         starts: &[(PartitionKey, i64)],
@@ -229,6 +251,7 @@ impl<F: Fs> Coordinator<'_, F> {
             }
         }
         self.sync_tombstones(&[], now)?;
+        self.end_waiting_takes(group);
         for &topic in topics {
             self.groups.shares.remove(group, Some(topic));
         }
@@ -295,13 +318,7 @@ impl<F: Fs> Coordinator<'_, F> {
             let shares = &mut self.groups.shares;
             shares.run_timers(&self.groups.configs, clock.now().mono);
             for id in std::mem::take(&mut shares.woken) {
-                let waiters = &mut self.store.readers.waiters;
-                if shares.get(id).is_some() {
-                    waiters.wake_queued(id.key, id.group, 0);
-                } else {
-                    // The waiters of a deleted partition do not pass their turn on.
-                    waiters.wake_all_queued(id.key);
-                }
+                self.store.readers.waiters.wake_queued(id.key, id.group, 0);
             }
         }
     }

@@ -308,7 +308,6 @@ impl Shares {
             self.chains.remove(&id);
             self.served.remove(&id);
             self.cache.remove(id);
-            self.woken.insert(id);
         }
     }
 
@@ -405,12 +404,10 @@ impl Shares {
         self.takes.get(&connection)
     }
 
-    /// Whether the queue of a waiting TAKE was deleted, which is possible after its EOF.
-    pub(in crate::broker) fn has_lost_its_queue(&self, connection: ConnectionId) -> bool {
-        self.half_closed.contains(&connection)
-            && self
-                .pending_take(connection)
-                .is_some_and(|take| self.in_topic(&take.group, &take.topic).is_empty())
+    /// The connections that wait in a TAKE of this group.
+    pub(in crate::broker) fn waiting(&self, group: &str) -> Vec<ConnectionId> {
+        let group = self.groups.get(group).into_iter();
+        group.flat_map(|group| &group.waiting).copied().collect()
     }
 
     pub(in crate::broker) fn park_take(
