@@ -3,6 +3,7 @@
 //! `FUZZ_ENTRY` names the entry point; without it, the program lists them. If `FUZZ_SEEDS` names a
 //! directory, the seeds are written to it first.
 
+use std::cell::RefCell;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -23,6 +24,26 @@ static ENTRY: LazyLock<&Entry> = LazyLock::new(|| {
 
 static SEEDS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| (ENTRY.seeds)());
 
+thread_local! {
+    static SWEEP: RefCell<Box<dyn Iterator<Item = Vec<u8>>>> = RefCell::new(Box::new(sweep()));
+}
+
+/// Each seed with one `name=value` at a limit. Random mutations would miss most of these, because
+/// the scripts have thousands of values.
+fn sweep() -> impl Iterator<Item = Vec<u8>> {
+    let limits = [i64::MIN, i64::MAX, i32::MIN.into(), i32::MAX.into(), -1, 0];
+    let with = |limit| SEEDS.iter().flat_map(move |it| with_each_value(it, limit));
+    limits.into_iter().flat_map(with)
+}
+
+fn with_each_value(seed: &[u8], limit: i64) -> impl Iterator<Item = Vec<u8>> {
+    memchr::memchr_iter(b'=', seed).map(move |sign| {
+        let value = mutate::value_after(seed, sign);
+        let limit = limit.to_string();
+        [&seed[..value.start], limit.as_bytes(), &seed[value.end..]].concat()
+    })
+}
+
 fn write_seeds() {
     let seeds = SEEDS.iter().enumerate();
     if let Some(directory) = std::env::var_os("FUZZ_SEEDS") {
@@ -34,18 +55,27 @@ fn write_seeds() {
 
 fuzz_target!(init: write_seeds(), |input: &[u8]| ENTRY.check(input));
 
-fuzz_mutator!(|buffer: &mut [u8], len: usize, len_max: usize, seed: u32| {
-    let mut random = Rng::with_seed(seed.into());
-    if random.u8(..3) == 0 {
-        return fuzzer_mutate(buffer, len, len_max);
+/// Returns `None` to leave the mutation to libFuzzer.
+fn next_input(input: &[u8], random: &mut Rng) -> Option<Vec<u8>> {
+    if random.bool()
+        && let Some(next) = SWEEP.with_borrow_mut(|sweep| sweep.next())
+    {
+        return Some(next);
     }
     // Most of a grown corpus is long, slow and invalid, so some mutations start from a seed again.
-    let start = match random.u8(..4) {
-        0 => random.choice(&*SEEDS).unwrap(),
-        _ => &buffer[..len],
+    let start = match random.u8(..6) {
+        0 | 1 => return None,
+        2 => random.choice(&*SEEDS).unwrap(),
+        _ => input,
     };
     let other = random.choice(&*SEEDS).unwrap();
-    let mut input = mutate::mutate(start, other, &mut random);
+    Some(mutate::mutate(start, other, random))
+}
+
+fuzz_mutator!(|buffer: &mut [u8], len: usize, len_max: usize, seed: u32| {
+    let Some(mut input) = next_input(&buffer[..len], &mut Rng::with_seed(seed.into())) else {
+        return fuzzer_mutate(buffer, len, len_max);
+    };
     input.truncate(len_max);
     buffer[..input.len()].copy_from_slice(&input);
     input.len()

@@ -63,9 +63,14 @@ fn with_other_value(input: &[u8], other: &[u8], random: &mut Rng) -> Option<Vec<
 
 fn any_value(input: &[u8], random: &mut Rng) -> Option<std::ops::Range<usize>> {
     let signs: Vec<_> = memchr::memchr_iter(b'=', input).collect();
-    let start = random.choice(signs)? + 1;
+    Some(value_after(input, random.choice(signs)?))
+}
+
+/// The value that follows the `=` at position `sign`.
+pub(super) fn value_after(input: &[u8], sign: usize) -> std::ops::Range<usize> {
+    let start = sign + 1;
     let len = memchr::memchr3(b' ', b'&', b'\n', &input[start..]);
-    Some(start..len.map_or(input.len(), |len| start + len))
+    start..len.map_or(input.len(), |len| start + len)
 }
 
 fn with_other_tokens(input: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
