@@ -226,6 +226,39 @@ fn only_the_jobs_that_never_reached_a_worker_are_released_uncounted() {
     assert_eq!([fields[0], fields[2], fields[7]], ["OK 1", "1", "second"]);
 }
 
+/// A proxy acknowledges the responses to a killed worker, which therefore looks half-closed. With a
+/// limit of one delivery, a job that such a worker takes is lost.
+#[test]
+fn a_reset_loses_no_job_to_killed_workers() {
+    for seed in 0..if super::is_long() { 100 } else { 6 } {
+        println!("seed {seed}");
+        let mut machine = start(&Sim::new(seed));
+        let partitions = machine.sim.random(1..4);
+        let for_each_partition = |line: &str| -> String {
+            (0..partitions)
+                .map(|number| line.replace('#', &number.to_string()))
+                .collect()
+        };
+        let setup = format!(
+            "CREATE jobs partitions={partitions}\nQUEUE q share.delivery.count.limit=1\n{}",
+            for_each_partition("PUT jobs/# job\n")
+        );
+        connect(&machine, &setup);
+        run(&mut machine, 1000);
+        for _ in 0..machine.sim.random(1..4) {
+            let worker = connect(&machine, "TAKE q jobs from=latest wait=600000\n");
+            run(&mut machine, 100);
+            let state = [ClientState::HalfClosed, ClientState::Closed];
+            worker.borrow_mut().client = machine.sim.pick(&state);
+        }
+        run(&mut machine, 100);
+        let responses = request(&mut machine, &for_each_partition("COMMIT q jobs/# 0\n"));
+        assert_eq!(responses, "OK\n".repeat(partitions));
+        let jobs = request(&mut machine, &"TAKE q jobs\n".repeat(partitions));
+        assert_eq!(jobs.matches("\tjob\n").count(), partitions, "{jobs}");
+    }
+}
+
 #[test]
 fn requests_after_urgent_data_are_read_without_another_event() {
     let mut machine = start(&Sim::new(0));
