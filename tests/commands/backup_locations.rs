@@ -8,7 +8,7 @@ use std::process::Command;
 
 use crate::backup_reports::{backdate, start, status, wait_until};
 use crate::continuous_backup::wait_for_log;
-use crate::harness::{BINARY, Server};
+use crate::harness::{BINARY, Server, report_skip};
 use crate::setup::{Dir, str, tool};
 
 const MISSED: &str = "emptied, exchanged or not mounted";
@@ -217,8 +217,14 @@ fn owners(dir: &Path) -> Vec<u32> {
 fn store_of_nobody() -> Option<Dir> {
     let store = Dir::new();
     for name in ["", "blocks", "checkpoints"] {
-        fs::create_dir(store.data.join(name)).unwrap();
-        chown(store.data.join(name), Some(NOBODY), Some(NOBODY)).ok()?;
+        let path = store.data.join(name);
+        fs::create_dir(&path).unwrap();
+        // The user `nobody` could make this change too.
+        let is_root = fs::metadata(&path).unwrap().uid() == 0;
+        if !is_root || chown(&path, Some(NOBODY), Some(NOBODY)).is_err() {
+            report_skip("only root can change the owner of a file");
+            return None;
+        }
     }
     Some(store)
 }
