@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use super::files::job;
@@ -115,9 +115,27 @@ fn a_lost_block_is_reported_although_the_new_copy_does_not_need_it() {
 fn a_continuous_backup_warns_if_it_cannot_read_the_point_that_it_continues() {
     let site = Site::new();
     assert_quiet(&follow(&site, &site.store));
+    // A checkpoint may have been completed in the background, and would keep the point readable.
+    site.store.remove_all("checkpoints");
     site.store.remove_all("blocks");
     assert!(follow(&site, &site.store).contains(LOST));
     assert_quiet(&follow(&site, &site.store));
+}
+
+#[test]
+fn a_continuous_backup_replaces_lost_blocks_that_a_checkpoint_hides_at_its_start() {
+    let (site, location) = (Site::new(), bucket());
+    back_up(&site, &site.store, None).unwrap();
+    site.store.remove_all("blocks");
+    let job = job(&site, &location);
+    let mut follower = Follower::new(&job, Duration::from_secs(10)).unwrap();
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while !site.warnings().contains(LOST) {
+        assert!(Instant::now() < deadline, "no warning");
+        follower.round().unwrap();
+    }
+    follower.round().unwrap();
+    site.assert_restorable();
 }
 
 #[test]
