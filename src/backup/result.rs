@@ -227,6 +227,7 @@ impl Recorder {
             result = results.locations.remove(&self.hash).unwrap_or(result);
         }
         result = results.locations.remove(&key).unwrap_or(result);
+        let is_new = result.copy.is_none();
         // The rounding saves an idle backup from writing the file in each round.
         result.tried_ms = now_ms - now_ms % HOUR_MS;
         result.missed_ms = outcome.missed_ms.or(result.missed_ms);
@@ -251,8 +252,25 @@ impl Recorder {
             result.name = Some(self.name());
             result.copy = outcome.copy.clone().or(result.copy);
         }
+        if last.good_ms.is_some() && self.kind == Kind::Single && !self.is_shared {
+            result.was_dismissed = false;
+            self.dismiss_other_endpoints(results, is_new);
+        }
         make_room(results, now_ms);
         results.locations.insert(key, result);
+    }
+
+    /// After a success, ends the warning of another endpoint of this bucket and prefix that has
+    /// probably been given up: it has never stored a copy, or this one `is_new`. One that fails
+    /// again after that is a second provider, and keeps warning.
+    fn dismiss_other_endpoints(&self, results: &mut Results, is_new: bool) {
+        let prefix = format!("{} ", self.hash);
+        for (key, result) in &mut results.locations {
+            let is_given_up = is_new || result.copy.is_none();
+            if key.starts_with(&prefix) && is_given_up && !result.was_dismissed {
+                result.was_dismissed = result.last.problem.take().is_some();
+            }
+        }
     }
 }
 

@@ -59,6 +59,9 @@ pub(crate) struct LocationResult {
     pub(crate) copy: Option<String>,
     /// When the location last lacked its previous copy, and got a new one anyway.
     pub(crate) missed_ms: Option<i64>,
+    /// Whether a failure of this endpoint was dismissed, because another seemed to replace it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_dismissed: bool,
 }
 
 impl LocationResult {

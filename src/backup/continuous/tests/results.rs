@@ -158,6 +158,32 @@ fn one_bucket_name_at_two_endpoints_has_two_results() {
 }
 
 #[test]
+fn a_corrected_endpoint_ends_the_warning_unless_the_other_keeps_failing() {
+    let (site, typo, store) = (Site::new(), provider("http://aa"), provider("http://a"));
+    fail(&site, &typo, Some(7));
+    fail(&site, &typo, Some(7));
+    back_up(&site, &typo, None).unwrap();
+    assert!(site.warnings().contains("at http://aa failed"));
+    assert_quiet(&night(&site, &store));
+    // It was a second provider after all.
+    fail(&site, &typo, Some(7));
+    for _ in 0..2 {
+        let warnings = night(&site, &store);
+        assert!(warnings.contains("at http://aa failed"), "{warnings}");
+    }
+    assert_quiet(&night(&site, &typo));
+}
+
+#[test]
+fn a_move_to_a_new_endpoint_ends_the_warning_of_the_old_one() {
+    let (site, store) = (Site::new(), provider("http://old"));
+    assert_quiet(&night(&site, &store));
+    fail(&site, &store, Some(7));
+    store.state().endpoint = Some("http://new".to_owned());
+    assert_quiet(&night(&site, &store));
+}
+
+#[test]
 fn a_result_without_an_endpoint_passes_to_the_next_run() {
     let (site, store) = (Site::new(), provider("http://a"));
     // As 0.11.0 recorded it, with a copy that the next store lacks.
