@@ -51,7 +51,10 @@ impl<F: Fs> Broker<F> {
             ("retention_old_timestamps", logs.old_timestamps_warning(now)),
             ("retention_active_segment", logs.active_segment_warning(now)),
             ("retention_queue", self.queue_retention_warning(now)),
-            ("retention_group", self.group_retention_warning()),
+            (
+                "retention_group",
+                self.group_retention_warning(&|_, _| true),
+            ),
             ("schema_topic", logs.schemas_topic_warning()),
             ("schema_encoding", self.store.stats.schema_warning.clone()),
             (

@@ -1,5 +1,6 @@
 //! The warning before retention overtakes a group.
 
+use super::answer_tests::expect;
 use super::connection::Connection;
 use super::machine::Machine;
 use super::topic_explain_tests::scenario;
@@ -39,6 +40,25 @@ fn a_stopped_group_is_warned_of_until_it_counts_as_abandoned() {
         assert_eq!(warning_after(&mut admin, 30).await, None);
         let diagnosis = admin.listing("DIAGNOSE g").await.unwrap().concat();
         assert!(diagnosis.contains("close to retention.ms"), "{diagnosis}");
+    });
+}
+
+#[test]
+fn an_answer_about_a_name_has_the_warning_only_if_it_is_affected() {
+    scenario(TEN_HOURS, async |sim, mut admin| {
+        fall_behind(&sim, &mut admin, 5).await;
+        admin.must("PUT other x").await;
+        for group in ["g", "h"] {
+            admin.must(&format!("COMMIT {group} other/0 1")).await;
+        }
+        warning_after(&mut admin, 30).await.unwrap();
+        for request in ["WHY", "WHY g", "WHY t"] {
+            let answer = admin.listing(request).await.unwrap().concat();
+            assert_eq!(answer.matches("will soon delete").count(), 1, "{answer}");
+        }
+        for request in ["WHY h", "WHY other"] {
+            expect(&mut admin, request, &[]).await;
+        }
     });
 }
 

@@ -300,7 +300,7 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    /// An answer about a name has only the warnings that can affect any group or topic.
+    /// An answer about a name has only the warnings that can affect that group or topic.
     fn warning_concerns(
         &self,
         survey: &Survey,
@@ -325,10 +325,17 @@ impl<F: Fs> Caller<'_, F> {
         // Some limits slow a queue down or evict producers, without any refusal.
         let limits = self.general().limits_warning();
         let note = limits.map(|it| Concern::new(Cause::BrokerWarning, &it).lowered_to(Rank::Note));
+        let is_named = |group: &[u8], topic: &str| {
+            let is_named = survey.group.as_deref() == Some(group)
+                || survey.topic.as_deref() == Some(topic.as_bytes());
+            is_named && self.sees(Group(group)) && self.sees_topic(topic)
+        };
+        let retention = self.general().group_retention_warning(&is_named);
         remedy
             .flatten()
-            .map(concern)
             .into_iter()
+            .chain(retention.map(|message| ("retention_group", message)))
+            .map(concern)
             .chain(note)
             .collect()
     }

@@ -3,18 +3,26 @@
 use crate::api::{counted, quoted};
 use crate::broker::Broker;
 use crate::broker::diagnosis::facts::group::Facts;
-use crate::broker::diagnosis::history::evidence::Evidence;
+use crate::broker::diagnosis::history::evidence::{Backlog, Evidence};
 use crate::fs::Fs;
 use crate::storage::data_dir::settings::TOTAL_BYTES;
 
 impl<F: Fs> Broker<F> {
-    pub(in crate::broker) fn group_retention_warning(&self) -> Option<String> {
+    /// `is_wanted` chooses by group and topic.
+    pub(in crate::broker) fn group_retention_warning(
+        &self,
+        is_wanted: &dyn Fn(&[u8], &str) -> bool,
+    ) -> Option<String> {
         let groups = || self.observations.groups.iter();
-        let mut at_risk =
-            groups().filter_map(|(group, it)| Some((group, it.retention.near_limit?)));
+        let wants = |group: &[u8], it: Backlog| is_wanted(group, self.store.logs.place(it.key).0);
+        let mut at_risk = groups()
+            .filter_map(|(group, it)| Some((group, it.retention.near_limit?)))
+            .filter(|(group, (backlog, _))| wants(group, *backlog));
         let (group, (backlog, limit)) = at_risk.next().or_else(|| {
             let oldest = groups().filter_map(|(group, it)| Some((group, it.retention.oldest?)));
-            let (group, (backlog, arrival_ms)) = oldest.min_by_key(|(_, (_, ms))| *ms)?;
+            let (group, (backlog, arrival_ms)) = oldest
+                .min_by_key(|(_, (_, ms))| *ms)
+                .filter(|(group, (backlog, _))| wants(group, *backlog))?;
             self.store
                 .upkeep
                 .retention
