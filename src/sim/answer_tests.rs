@@ -661,3 +661,35 @@ fn only_the_client_that_has_just_deleted_a_topic_may_look_for_it() {
         });
     }
 }
+
+#[test]
+fn the_name_of_a_deleted_topic_is_explained_by_its_deletion() {
+    scenario("partitions=1", async |sim, mut admin| {
+        admin.must("DELETE t").await;
+        sim.sleep(120_000).await;
+        for request in ["WHY t", "INSPECT t"] {
+            let error = format!("{:?}", admin.listing(request).await.unwrap_err());
+            assert!(error.contains("it was deleted 2 min ago"), "{error}");
+        }
+    });
+}
+
+#[test]
+fn a_deleted_topic_that_a_write_brings_back_with_fewer_partitions_is_unusual() {
+    let cases: [(_, _, &[&str]); 3] = [
+        ("partitions=6", "PUT t x", &["topic_recreated"]),
+        ("partitions=6", "CREATE t", &[]),
+        ("partitions=1", "PUT t x", &[]),
+    ];
+    for (options, request, causes) in cases {
+        scenario(options, async move |_, mut admin| {
+            admin.must("DELETE t").await;
+            admin.must(request).await;
+            let answer = expect(&mut admin, "WHY", causes).await.to_string();
+            let is_named = answer.contains("created again automatically");
+            assert_eq!(is_named, request == "PUT t x", "{answer}");
+            let has_counts = answer.contains("1 partition instead of 6");
+            assert_eq!(has_counts, options == "partitions=6", "{answer}");
+        });
+    }
+}

@@ -58,7 +58,11 @@ impl<F: Fs> Caller<'_, F> {
                     .logs
                     .check_appends(now)
                     .and_then(|()| broker.store.check_automatic_creation(target, payload, now))
-                    .and_then(|()| broker.coordinator().create_aside(target.topic, &[], now))
+                    .and_then(|()| {
+                        broker
+                            .coordinator()
+                            .create_automatically(target.topic, &[], now)
+                    })
                     .is_ok()
             })
     }

@@ -68,6 +68,11 @@ impl<F: Fs> Caller<'_, F> {
         });
     }
 
+    /// Whether a topic of this name was deleted lately. False if the caller may not see it.
+    pub(crate) fn was_deleted(&self, topic: &[u8]) -> bool {
+        self.sees(Topic(topic)) && self.all_topics().last_deleted(topic).is_some()
+    }
+
     /// Whether a client with the caller's user, host and client id has just deleted the topic.
     pub(crate) fn has_just_deleted(&self, topic: &str) -> bool {
         let (client, now) = (self.identity().client_key(), self.now().mono);

@@ -157,6 +157,7 @@ impl<F: Fs> Caller<'_, F> {
         group: Option<&[u8]>,
         topic: Option<&[u8]>,
     ) -> Result<Survey, RequestError> {
+        let was_deleted = topic.is_some_and(|name| self.was_deleted(name));
         let group = group.map(|name| self.diagnose(name, &mut TopicLags::default()).map(|_| name));
         let topic = topic.map(|name| -> Result<&[u8], RequestError> {
             let store = &self.view(Describe, Topic(name))?.store;
@@ -166,7 +167,7 @@ impl<F: Fs> Caller<'_, F> {
                 .filter(|it| it.subject.protocol == "kafka")
                 .filter_map(|it| it.subject.topic.as_deref());
             if !refused.any(|it| it.as_bytes() == name) {
-                store.logs.find_topic(name)?;
+                store.logs.find_explained_topic(name, self.now().mono)?;
             }
             Ok(name)
         });
@@ -175,7 +176,11 @@ impl<F: Fs> Caller<'_, F> {
                 let is_absent = of_topic.code == ErrorCode::UnknownTopic
                     || of_topic.code == ErrorCode::InvalidTopic;
                 if is_absent && of_group.code == ErrorCode::UnknownGroup {
-                    let message = format!("{}. No topic has that name either", of_group.message);
+                    let message = if was_deleted {
+                        format!("{}. No group has that name either", of_topic.message)
+                    } else {
+                        format!("{}. No topic has that name either", of_group.message)
+                    };
                     return Err(RequestError::new(of_group.code, message));
                 }
                 Err(if is_absent { of_group } else { of_topic })

@@ -192,7 +192,7 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         self.authorize_change(Create, Topic(topic))?
             .coordinator()
-            .create_aside(topic, configs, now)
+            .create_automatically(topic, configs, now)
     }
 
     pub(crate) fn is_being_made(&self, topic: &[u8]) -> bool {

@@ -37,6 +37,18 @@ impl<F: Fs> Coordinator<'_, F> {
             .map(drop)
     }
 
+    /// As [`Self::create_aside`], for a client that has only used the name.
+    pub(in crate::broker) fn create_automatically(
+        &mut self,
+        name: &[u8],
+        configs: &[(&str, &str)],
+        now: Now,
+    ) -> Result<(), RequestError> {
+        self.create_aside(name, configs, now)?;
+        self.store.logs.topics.note_automatic_creation(name);
+        Ok(())
+    }
+
     /// Creates a topic that does not exist.
     pub(in crate::broker) fn create_topic(
         &mut self,
@@ -109,6 +121,10 @@ impl<F: Fs> Coordinator<'_, F> {
     fn create_for_record(&mut self, name: &str, now: Now) -> Result<(), RequestError> {
         let (partitions, overrides) = self.store.automatic_topic(name.as_bytes())?;
         self.create(name, partitions, overrides, Creation::AtOnce, now)?;
+        self.store
+            .logs
+            .topics
+            .note_automatic_creation(name.as_bytes());
         // If the topic took the last free space, the record is refused, and leaves no topic behind.
         ensure_spare(&self.store.logs.data_dir).inspect_err(|_| {
             if let Err(error) = self.delete_topic(name.as_bytes(), now) {

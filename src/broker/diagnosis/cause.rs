@@ -154,7 +154,7 @@ causes! {
         DeletedByRequest = "deleted_by_request", Notice;
         DeletedByCompaction = "deleted_by_compaction", Note;
         DeletedEarlier = "deleted_earlier", Note;
-        TopicRecreated = "topic_recreated", Note;
+        TopicRecreated = "topic_recreated", Notice;
 
         // Retention.
         OldestRecord = "oldest_record", Note;

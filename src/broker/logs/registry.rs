@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
+use crate::api::units::span;
 use crate::api::{ErrorCode, PartitionKey, RequestError, Target, counted, quoted};
 use crate::broker::logs::Logs;
 use crate::fs::Fs;
@@ -19,6 +20,16 @@ const NAME_BYTES_MAX: usize = 249;
 
 /// The deleted topics whose names are remembered.
 const DELETED_NAMES_MAX: usize = 64;
+
+/// What the diagnosis remembers of a deleted topic.
+#[derive(Debug)]
+pub(in crate::broker) struct DeletedTopic {
+    name: Box<str>,
+    pub(in crate::broker) at: Duration,
+    pub(in crate::broker) partitions: usize,
+    /// Whether a client's use of the name has created another topic.
+    pub(in crate::broker) has_automatic_successor: bool,
+}
 
 /// A topic, as its partitions know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +96,7 @@ pub(in crate::broker) struct Topics {
     /// The sum of [`Overrides::text_bytes`].
     text_bytes: usize,
     /// The latest first.
-    deleted_names: VecDeque<Box<str>>,
+    deleted: VecDeque<DeletedTopic>,
     /// How many topics have schema rules.
     validating: usize,
 }
@@ -200,16 +211,28 @@ impl Topics {
         id
     }
 
-    pub(in crate::broker) fn was_deleted(&self, name: &str) -> bool {
-        self.deleted_names.iter().any(|deleted| **deleted == *name)
+    pub(in crate::broker) fn last_deleted(&self, name: &[u8]) -> Option<&DeletedTopic> {
+        self.deleted.iter().find(|it| it.name.as_bytes() == name)
     }
 
-    pub(in crate::broker) fn remove(&mut self, id: TopicId) -> Option<Topic> {
+    pub(in crate::broker) fn note_automatic_creation(&mut self, name: &[u8]) {
+        let mut all = self.deleted.iter_mut();
+        if let Some(deleted) = all.find(|it| it.name.as_bytes() == name) {
+            deleted.has_automatic_successor = true;
+        }
+    }
+
+    pub(in crate::broker) fn remove(&mut self, id: TopicId, now: Duration) -> Option<Topic> {
         let topic = self.slots.try_remove(id.0)?;
         self.by_name.remove(topic.name.as_bytes());
         self.by_uuid.remove(&topic.uuid);
-        self.deleted_names.push_front(topic.name.clone());
-        self.deleted_names.truncate(DELETED_NAMES_MAX);
+        self.deleted.push_front(DeletedTopic {
+            name: topic.name.clone(),
+            at: now,
+            partitions: topic.partitions.len(),
+            has_automatic_successor: false,
+        });
+        self.deleted.truncate(DELETED_NAMES_MAX);
         self.validating -= usize::from(topic.schema_rules.is_some());
         self.text_bytes -= topic.overrides.text_bytes();
         self.raise_version();
@@ -282,6 +305,24 @@ impl<F: Fs> Logs<F> {
                 Err(error) => error,
             },
         )
+    }
+
+    /// As [`Self::find_topic`], for a diagnosis: its error mentions a recent deletion.
+    pub(in crate::broker) fn find_explained_topic(
+        &self,
+        name: &[u8],
+        now: Duration,
+    ) -> Result<&Topic, RequestError> {
+        let explain = |mut error: RequestError| {
+            let deleted = self.topics.last_deleted(name);
+            if let Some(deleted) = deleted.filter(|_| error.code == ErrorCode::UnknownTopic) {
+                let ago = span(now.saturating_sub(deleted.at));
+                let fact = &error.message;
+                error.message = format!("{fact}: it was deleted {ago} ago, with all its records");
+            }
+            error
+        };
+        Ok(self.find_topic(name).map_err(explain)?.1)
     }
 
     /// The partition of a request that reads, or all of the topic where it names none.

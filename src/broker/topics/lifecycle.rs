@@ -270,7 +270,7 @@ impl<F: Fs> Store<F> {
     /// The second half: ends the topic's readers, and begins to remove its files.
     pub(in crate::broker) fn remove_topic(&mut self, id: TopicId, deletion: Deletion) {
         let name = deletion.topic().to_owned();
-        let topic = self.logs.topics.remove(id);
+        let topic = self.logs.topics.remove(id, self.logs.turn_start);
         let keys = topic.map(|topic| topic.partitions).unwrap_or_default();
         let mut lent = Vec::new();
         for (number, _) in (0..).zip(&keys) {

@@ -237,6 +237,7 @@ impl<F: Fs> Store<F> {
         let unique_id = file
             .id
             .filter(|id| self.logs.topics.find_uuid(*id).is_none());
+        let deleted = self.logs.topics.last_deleted(file.name.as_bytes());
         let topic = Topic {
             name: file.name.as_str().into(),
             uuid: unique_id.unwrap_or_else(|| derived_id(&self.cluster_id(), &file.name)),
@@ -246,7 +247,7 @@ impl<F: Fs> Store<F> {
             partitions: Vec::new(),
             sticky: Sticky::default(),
             usage: Usage {
-                recreated: self.logs.topics.was_deleted(&file.name).then_some(now.mono),
+                recreated: deleted.map(|_| now.mono),
                 ..Usage::default()
             },
             flush,

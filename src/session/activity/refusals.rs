@@ -166,6 +166,14 @@ fn is_plain_name(name: &str) -> bool {
 fn explain_missing<F: Fs>(topic: &str, caller: &Caller<'_, F>) -> [String; 2] {
     let name = if is_plain_name(topic) { topic } else { "NAME" };
     let create = format!("create it with `mini-broker topics create {name}`");
+    if caller.was_deleted(topic.as_bytes()) {
+        return [
+            format!("there is no topic {}: it was deleted", Word(topic)),
+            format!(
+                "if that was intended, stop the client or change its topic. Otherwise {create}"
+            ),
+        ];
+    }
     let fix = match caller.similar_topic(topic) {
         Some(similar) => format!("did you mean {similar}? Otherwise {create}"),
         None => format!("correct the name, or {create}"),

@@ -74,7 +74,10 @@ impl<F: Fs> Broker<F> {
         budget: Budget,
         now: Now,
     ) -> Result<Option<Pause>, RequestError> {
-        let (_, topic) = self.store.logs.find_topic(&inspection.topic)?;
+        let topic = self
+            .store
+            .logs
+            .find_explained_topic(&inspection.topic, now.mono)?;
         if inspection.uuid != Some(topic.uuid) {
             if inspection.uuid.replace(topic.uuid).is_some() {
                 (inspection.groups, inspection.last_group) = (Vec::new(), None);

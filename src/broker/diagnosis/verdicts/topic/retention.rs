@@ -35,19 +35,8 @@ pub(super) fn findings<F: Fs>(
     store: &Store<F>,
     config: &LogConfig,
 ) -> Vec<Finding> {
-    let recreated = case.topic.usage.recreated.map(|at| {
-        let text = format!(
-            "A topic of this name was deleted with all its records. This one was created {}, by a request or automatically when a client used the name (auto.create.topics.enable).",
-            case.ago(at)
-        );
-        Lifetime
-            .fact(Cause::TopicRecreated, text)
-            .advise("Restart the consumers that were running, because their positions are gone.")
-            .brief_if(case.is_fresh(at), "was deleted and created again",
-            )
-    });
     let found = [
-        recreated,
+        recreated(case, store),
         deleted(case, store, config),
         old_timestamps(case, store),
         future_timestamps(case),
@@ -57,6 +46,45 @@ pub(super) fn findings<F: Fs>(
         ignored_codec(case, store),
     ];
     found.into_iter().flatten().collect()
+}
+
+fn recreated<F: Fs>(case: &Case<'_>, store: &Store<F>) -> Option<Finding> {
+    let at = case.topic.usage.recreated?;
+    let deleted = store.logs.topics.last_deleted(case.topic.name.as_bytes());
+    let is_automatic = deleted.is_some_and(|it| it.has_automatic_successor);
+    let partitions = case.topic.partitions.len();
+    let had_more = deleted
+        .map(|it| it.partitions)
+        .filter(|it| *it > partitions);
+    let fewer = had_more.map_or(String::new(), |count| {
+        format!(
+            ", with {} instead of {count}",
+            counted(partitions, "partition")
+        )
+    });
+    let (how, why, remedy) = if is_automatic {
+        (
+            " automatically",
+            " with the default settings, because a client used the name",
+            " A deleted topic returns as long as a client uses its name, unless the broker has auto.create.topics.enable=false.",
+        )
+    } else {
+        ("", "", "")
+    };
+    let text = format!(
+        "A topic of this name was deleted with all its records, and this one was created {}{why}.",
+        case.ago(at)
+    );
+    let advice = format!(
+        "Restart the consumers that were running, because their positions are gone.{remedy}"
+    );
+    let words = format!("was deleted and created again{how}{fewer}");
+    let finding = Lifetime.fact(Cause::TopicRecreated, text).advise(&advice);
+    Some(
+        finding
+            .brief_if(case.is_fresh(at), &words)
+            .note_unless(is_automatic && had_more.is_some()),
+    )
 }
 
 fn deleted<F: Fs>(case: &Case<'_>, store: &Store<F>, config: &LogConfig) -> Option<Finding> {
