@@ -9,7 +9,8 @@ use crate::broker::diagnosis::cause::Cause;
 use crate::broker::diagnosis::concern::{listed, listed_topics};
 use crate::broker::diagnosis::facts::group::{Partition, missed_offsets};
 
-const JOB_ADVICE: &str = "If a scheduled job reads it, state how long records may wait in the group's config max.record.wait.ms.";
+const JOB_ADVICE: &str = " If a scheduled job reads it, state how long records may wait in the group's config max.record.wait.ms.";
+const LIMIT_ADVICE: &str = " If a scheduled job reads it, check that the job runs as often as the group's max.record.wait.ms demands.";
 
 /// A loss in one dropped topic, or the records that wait there.
 pub(in crate::broker) struct TopicVerdict<'a> {
@@ -56,7 +57,8 @@ impl<'a> Case<'a> {
         remarks: &str,
     ) -> TopicVerdict<'a> {
         let topic = partition.topic;
-        let mut advice = format!("Start the consumer of topic {topic}.{remarks} {JOB_ADVICE}");
+        let job = self.facts.max_wait.map_or(JOB_ADVICE, |_| LIMIT_ADVICE);
+        let mut advice = format!("Start the consumer of topic {topic}.{remarks}{job}");
         // A queue can only be deleted whole.
         if partition.jobs.is_none() {
             advice.push_str(" Only if the group will never read that topic again, preview the deletion of its offsets there:");
