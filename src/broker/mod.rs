@@ -238,7 +238,7 @@ impl<F: Fs> Broker<F> {
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
         self.groups.shares.half_closed.remove(&connection);
-        self.store.readers.waiters.fetches.close(connection);
+        self.end_fetch_session(connection);
         self.coordinator().end_share_wait(connection);
         self.coordinator().disconnect_worker(connection);
         self.coordinator().leave(connection, Leave::Gone);

@@ -47,6 +47,8 @@ pub(super) struct Start {
     /// The part of them in partitions where it asked for the latest offset, and began at the
     /// answer. Elsewhere, it may only have continued from a position of its own.
     pub(super) skipped_to_latest: u64,
+    /// The part of those that follows the last fetches of its previous connection.
+    pub(super) gap: u64,
     /// The offsets from there to the end at that time.
     pub(super) ahead: u64,
 }
@@ -95,13 +97,15 @@ impl Client {
         self.start.get().partitions & (1 << partition.min(LAST_PARTITION)) != 0
     }
 
-    pub(super) fn note_start(&self, partition: u32, skipped: u64, ahead: u64, is_at_latest: bool) {
+    /// `gap` is `None` unless it has skipped to the end.
+    pub(super) fn note_start(&self, partition: u32, skipped: u64, ahead: u64, gap: Option<u64>) {
         let start = self.start.get();
-        let to_latest = if is_at_latest { skipped } else { 0 };
+        let to_latest = gap.map_or(0, |_| skipped);
         self.start.set(Start {
             partitions: start.partitions | (1 << partition.min(LAST_PARTITION)),
             skipped: start.skipped.saturating_add(skipped),
             skipped_to_latest: start.skipped_to_latest.saturating_add(to_latest),
+            gap: start.gap.saturating_add(gap.unwrap_or(0).min(skipped)),
             ahead: start.ahead.saturating_add(ahead),
         });
         self.note_partition(partition);

@@ -107,7 +107,7 @@ pub(super) async fn fetch(connection: &mut Connection, offsets: &[i64]) {
 /// The only member of its group. It assigns itself `orders`, whatever it subscribes to.
 pub(super) struct Member {
     group_id: &'static str,
-    connection: Connection,
+    pub(super) connection: Connection,
     id: String,
     generation_id: i32,
 }

@@ -30,6 +30,7 @@ mod machine;
 mod old_client_tests;
 mod pipe;
 mod requests;
+mod restart_tests;
 mod retention_warning_tests;
 mod sink_tests;
 mod topic_explain_tests;

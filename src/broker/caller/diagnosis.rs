@@ -13,6 +13,7 @@ use crate::broker::diagnosis::{
 };
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::groups::classic::consumer_protocol::{CONSUMER, subscribed};
+use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::read::reader::PREFETCH_POLL;
 use crate::broker::{Activity, ClientSettings, Diagnosis, FetchOptions, Refusal, TopicLags};
 use crate::fs::Fs;
@@ -88,6 +89,20 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn observe_commit(&mut self, group: &str, topic: &str, partition: u32, offset: i64) {
         if let Some(broker) = self.if_allowed(Read, Topic(topic.as_bytes())) {
             broker.note_committed_offset(group.as_bytes(), topic, partition, offset);
+        }
+    }
+
+    /// Notes one offset of a commit without membership, before it is stored.
+    pub(crate) fn observe_own_commit(
+        &mut self,
+        group: &str,
+        topic: &str,
+        number: u32,
+        offset: i64,
+    ) {
+        let client = self.identity().client_key();
+        if let Some(broker) = self.if_allowed(Read, Topic(topic.as_bytes())) {
+            broker.note_own_commit(client, Place::new(group.as_bytes(), topic, number), offset);
         }
     }
 

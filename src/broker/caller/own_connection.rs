@@ -72,7 +72,7 @@ impl<'a, F: Fs> OwnConnection<'a, F> {
 /// Fetch sessions and group membership.
 impl<F: Fs> OwnConnection<'_, F> {
     pub(crate) fn close_fetch_session(self) {
-        self.broker.store.readers.waiters.fetches.close(self.id);
+        self.broker.end_fetch_session(self.id);
     }
 
     /// Whether a fetch resumes a partition in which the connection's last offset was out of range.

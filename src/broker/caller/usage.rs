@@ -4,9 +4,10 @@ use std::rc::Rc;
 
 use super::Caller;
 use crate::api::word::group_name;
-use crate::api::{OffsetSpec, Request, Run, TailFrom};
+use crate::api::{OffsetSpec, PartitionKey, Request, Run, TailFrom};
 use crate::auth::Operation::Read;
 use crate::auth::Resource::{Group, Topic};
+use crate::broker::diagnosis::FirstFetch;
 use crate::broker::logs::registry::TopicId;
 use crate::broker::usage::{Client, ClientSettings, Clients, ConnectionUsage, LAST_PARTITION};
 use crate::fs::Fs;
@@ -143,11 +144,29 @@ impl<F: Fs> Caller<'_, F> {
             offset.map_or((0, 0), |at| (at.abs_diff(earliest), at.abs_diff(end)));
         let client = self.find_reader(topic, describe)?;
         (!client.has_started(partition)).then(|| {
-            let (sender, now) = (self.identity().client_key(), self.now().mono);
-            let lookups = &mut self.observer().observations.end_lookups;
-            let is_at_answer = offset.is_some_and(|at| lookups.note_start(sender, key, at, now));
-            client.note_start(partition, skipped, ahead, is_at_answer);
+            let fetched = offset.filter(|_| client.settings.protocol == "kafka");
+            let latest =
+                fetched.and_then(|offset| self.observe_first_fetch(key, partition, offset));
+            client.note_start(partition, skipped, ahead, latest);
         })
+    }
+
+    /// `None` unless the client has skipped to the end. Otherwise returns the offsets since its
+    /// previous connection, or 0.
+    fn observe_first_fetch(&mut self, key: PartitionKey, number: u32, offset: i64) -> Option<u64> {
+        let (client, at) = (self.identity().client_key(), self.now().mono);
+        let connection = self.connection();
+        let observer = self.observer();
+        let (all, store) = (observer.observations, observer.store);
+        let start = FirstFetch {
+            connection,
+            offset,
+            is_at_latest: all.end_lookups.note_start(client, key, offset, at),
+            at,
+        };
+        let reading = (client, store.logs.topic_of(key)?.uuid, number);
+        let is_fetching = |other| store.readers.waiters.fetches.has_connection(other);
+        all.readings.note_start(reading, start, is_fetching)
     }
 
     /// The connection's entry among the readers. It is added if the caller may read the topic.

@@ -97,6 +97,7 @@ causes! {
         DelayedFetches = "delayed_fetches", Pattern;
         GapAfterRename = "gap_after_rename", Harm;
         FetchedNotCommitted = "fetched_not_committed", Notice;
+        SkippedAtRestart = "skipped_at_restart", Notice;
         UnknownWait =  "unknown_wait", Undecided;
         LagOfMarkers = "lag_of_markers", Note;
 

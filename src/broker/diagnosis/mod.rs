@@ -81,6 +81,7 @@ pub(crate) use history::evidence::Activity;
 pub(super) use history::evidence::Client;
 pub(super) use history::lookups::client_key;
 pub(super) use history::observations::Observations;
+pub(super) use history::readings::FirstFetch;
 pub(crate) use rank::Rank;
 pub(super) use rank::Ranked;
 pub(super) use ranking::selection::demote_patterns;

@@ -308,6 +308,25 @@ impl Fetches {
         })
     }
 
+    /// The partitions of a connection's fetch.
+    pub(in crate::broker) fn of_connection(
+        &self,
+        connection: ConnectionId,
+    ) -> impl Iterator<Item = (&FetchPart, PartitionFetch)> {
+        let fetch = self.by_connection.get(&connection).into_iter();
+        fetch.flat_map(move |fetch| {
+            fetch.slots.iter().filter_map(move |slot| {
+                crate::work::charge(crate::work::ITEM);
+                let part = slot.part.as_ref()?;
+                let last = PartitionFetch {
+                    first_offset: slot.first_offset,
+                    ..PartitionFetch::new(connection, &fetch.options, part, fetch.requested)
+                };
+                Some((part, last))
+            })
+        })
+    }
+
     pub(super) fn is_watched(&self, key: PartitionKey) -> bool {
         self.watchers
             .get(key.0 as usize)

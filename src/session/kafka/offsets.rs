@@ -66,6 +66,8 @@ pub(super) fn commit<F: Fs>(
                         None,
                     )
                     .map_err(|error| code_of_commit(error.into()))?;
+                let number = index.cast_unsigned();
+                caller.observe_own_commit(request.group_id, topic.name, number, offset.offset);
             }
             let ticket = caller.commit_offset(request.group_id, target(topic.name, index), &offset);
             ticket.map_err(|error| code_of_commit(error.into()))

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::requests::Observer;
 use crate::api::{ConnectionId, FetchPart, PartitionKey};
-use crate::broker::diagnosis::facts::group::{Facts, Fetch};
-use crate::broker::diagnosis::facts::positions::{POSITIONS_MAX, Position, Start};
+use crate::broker::diagnosis::facts::group::{Facts, Fetch, Partition};
+use crate::broker::diagnosis::facts::positions::{POSITIONS_MAX, Position, Skip, Start};
 use crate::broker::diagnosis::history::evidence::Evidence;
 use crate::broker::diagnosis::thresholds::{RECENT, is_within};
 use crate::broker::groups::committed::offset_record::Place;
@@ -184,6 +184,66 @@ impl<F: Fs> Observer<'_, F> {
 }
 
 impl<F: Fs> Broker<F> {
+    /// Ends a connection's fetch session, and keeps how far it got since the last sample.
+    pub(in crate::broker) fn end_fetch_session(&mut self, connection: ConnectionId) {
+        let (all, store) = (&mut self.observations, &self.store);
+        for (part, fetch) in store.readers.waiters.fetches.of_connection(connection) {
+            let key = store.logs.partition_key(&part.topic, part.partition);
+            let found = key.and_then(|key| store.logs.topic_of(key).zip(store.logs.log(key)));
+            let Some((topic, log)) = found else {
+                continue;
+            };
+            let reading = (fetch.client, topic.uuid, part.partition);
+            all.readings
+                .note_last_fetch(reading, fetch, log.high_watermark());
+            if let Some(group) = all.readers.get(&connection)
+                && let Some(evidence) = all.groups.get_mut(group)
+                && let Some(position) = evidence.positions.entry(topic.uuid, part.partition)
+                && position.is_read_by(connection)
+            {
+                position.fetch = Some(fetch);
+            }
+        }
+        self.store.readers.waiters.fetches.close(connection);
+    }
+
+    /// Notes a commit without membership before it is stored. It ties a skip of its client to
+    /// the group, which a fetch cannot.
+    pub(in crate::broker) fn note_own_commit(
+        &mut self,
+        client: u64,
+        place: Place<'_>,
+        offset: i64,
+    ) -> Option<()> {
+        let key = self
+            .store
+            .logs
+            .partition_key(place.topic, place.partition)?;
+        let (id, number) = (self.store.logs.topic_of(key)?.uuid, place.partition);
+        let reading = self.observations.readings.get_mut((client, id, number))?;
+        let start = reading.start;
+        let passes_gap = start.offset <= offset && std::mem::take(&mut reading.is_after_gap);
+        let positions = &mut self.observations.groups.get_mut(place.group)?.positions;
+        // The commit may be that of another reader with the same client id.
+        let is_alone = || {
+            let mut fetches = self.store.readers.waiters.fetches.of_partition(key);
+            fetches.all(|it| it.client != client || it.connection == start.connection)
+        };
+        if let Some(position) = positions.partitions.get_mut(&(id, number)) {
+            let has_gone_back = |it: &mut Skip| it.at < start.at && start.offset < it.to;
+            position.skip.take_if(|it| has_gone_back(it) && is_alone());
+        }
+        // What the previous connection fetched beyond its commit, it may never have processed.
+        let from = self.groups.committed.get(place)?.offset;
+        if passes_gap && from < start.offset && is_alone() {
+            let (at, to) = (start.at, start.offset);
+            positions
+                .entry(id, number)?
+                .note_skip(Skip { at, from, to });
+        }
+        Some(())
+    }
+
     /// The group's latest fetch of a partition. `may_guess` accepts any connection of its clients once the known one has closed.
     pub(in crate::broker) fn last_fetch(
         &self,
@@ -256,7 +316,8 @@ impl<F: Fs> Broker<F> {
             if facts.members > 0 {
                 positions.note_topic(name, id);
             }
-            for partition in partitions.iter().filter(|it| it.fetch.is_some()) {
+            let is_known = |it: &&Partition<'_>| it.fetch.is_some() || it.position.skip.is_some();
+            for partition in partitions.iter().filter(is_known) {
                 let Some(position) = positions.entry(id, partition.number) else {
                     continue;
                 };
@@ -270,6 +331,7 @@ impl<F: Fs> Broker<F> {
                     uncommitted.confirmed.get_or_insert(now);
                 }
                 position.jump = partition.jump();
+                position.skip = partition.skip();
                 (position.fetch, position.committed) = (partition.fetch, partition.committed);
             }
         }

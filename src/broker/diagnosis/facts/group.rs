@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::positions::{Position, Uncommitted};
+use super::positions::{Position, Skip, Uncommitted};
 use crate::api::share::{JobCounts, ShareProgress};
 use crate::api::{GroupKind, PartitionKey};
 use crate::broker::Refusal;
@@ -244,6 +244,13 @@ impl Partition<'_> {
             self.committed
                 .is_none_or(|offset| offset < jump.earliest || offset >= jump.to)
         })
+    }
+
+    /// See [`Position::skip`].
+    pub(in crate::broker) fn skip(&self) -> Option<Skip> {
+        self.position
+            .skip
+            .filter(|it| Some(it.to) <= self.committed)
     }
 
     /// The offsets that it jumped over, and that still exist.

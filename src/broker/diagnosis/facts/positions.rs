@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::api::ConnectionId;
+use crate::broker::diagnosis::thresholds::{FRESH, is_within};
 use crate::broker::read::batch_fetch::PartitionFetch as Fetch;
 use crate::broker::read::jumps::Jump;
 use crate::storage::data_dir::TopicUuid;
@@ -44,6 +45,14 @@ pub(in crate::broker) struct Uncommitted {
     pub(in crate::broker) confirmed: Option<Duration>,
 }
 
+/// Offsets between a client's commit and its next connection, which began at the end.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct Skip {
+    pub(in crate::broker) at: Duration,
+    pub(in crate::broker) from: i64,
+    pub(in crate::broker) to: i64,
+}
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::broker) struct Position {
     /// The last start without a committed offset that left records out, or else the lowest that
@@ -59,10 +68,15 @@ pub(in crate::broker) struct Position {
     pub(in crate::broker) equal_starts: u32,
     /// How far the consumer before `last_start` had fetched.
     pub(in crate::broker) fetched_before: Option<i64>,
+    /// Whether `last_start` lay beyond the committed offset, but its predecessors had fetched the
+    /// records in between. That is a sink that stores its own offsets, and commits later.
+    pub(in crate::broker) has_resumed: bool,
     /// When a sample found that the committed offset had moved back, from where and to where.
     pub(in crate::broker) rewind: Option<(Duration, i64, i64)>,
     /// The last jump over existing records, until the group goes back.
     pub(in crate::broker) jump: Option<Jump>,
+    /// The last skip that a client without membership committed, until the group goes back.
+    pub(in crate::broker) skip: Option<Skip>,
     /// The connection that fetches for the group, and when it was identified.
     pub(in crate::broker) reader: Option<(ConnectionId, Duration)>,
     pub(in crate::broker) fetch: Option<Fetch>,
@@ -112,6 +126,15 @@ impl Position {
         self.reader.is_some_and(|(reader, _)| reader == connection)
     }
 
+    /// Adds a skip to one that is still reported, so that a reset covers both.
+    pub(in crate::broker) fn note_skip(&mut self, skip: Skip) {
+        let earlier = self
+            .skip
+            .filter(|it| is_within(Some(it.at), FRESH, skip.at));
+        let from = earlier.map_or(skip.from, |it| it.from.min(skip.from));
+        self.skip = Some(Skip { from, ..skip });
+    }
+
     /// Returns whether a new consumer starts at another offset than its predecessor.
     pub(in crate::broker) fn note_start(&mut self, start: Start, fetch: Fetch) -> bool {
         let continues = self.is_read_by(fetch.connection)
@@ -145,6 +168,10 @@ impl Position {
         }
         self.fetched_before = fetched;
         let previous = self.last_start.replace(start);
+        self.has_resumed = start.committed.is_some_and(|committed| {
+            let is_unbroken = self.has_resumed || previous.is_none_or(|it| it.offset <= committed);
+            is_unbroken && committed < start.offset && Some(start.offset) <= fetched
+        });
         let is_equal = previous.is_some_and(|previous| previous.offset == start.offset);
         self.equal_starts = if is_equal {
             self.equal_starts.saturating_add(1)

@@ -6,6 +6,7 @@ pub(super) mod evidence;
 pub(super) mod lookups;
 pub(super) mod members;
 pub(super) mod observations;
+pub(super) mod readings;
 pub(super) mod searches;
 mod short_commits;
 mod waits;

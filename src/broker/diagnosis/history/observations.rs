@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::bounded::insert_bounded;
 use super::evidence::{Client, Evidence};
 use super::lookups::{EndLookups, Lookups};
+use super::readings::Readings;
 use crate::api::{ConnectionId, GroupState};
 use crate::auth::quota::Direction;
 use crate::broker::diagnosis::facts::group::Role;
@@ -25,6 +26,7 @@ pub(in crate::broker) struct Observations {
     pub(in crate::broker) throttled: BTreeMap<(Direction, u64), Duration>,
     pub(in crate::broker) lookups: Lookups,
     pub(in crate::broker) end_lookups: EndLookups,
+    pub(in crate::broker) readings: Readings,
     /// The open connections on which members have sent requests.
     pub(in crate::broker) connections: BTreeSet<ConnectionId>,
     /// The group for which an open connection last began to fetch.

@@ -155,6 +155,8 @@ pub(super) fn jump(partition: &Partition<'_>, now: Duration) -> Option<String> {
         "retention or a trim had deleted that offset, so auto.offset.reset applied"
     } else if committed > partition.end {
         "that is beyond the end, so auto.offset.reset applied"
+    } else if partition.position.has_resumed {
+        "its predecessor had fetched the records in between, so it probably stores its own offsets"
     } else if start.is_ambiguous {
         "either a seek, or the consumer of another group with the same client.id and host; give each its own client.id to tell them apart"
     } else {

@@ -220,7 +220,9 @@ impl<'a> Case<'a> {
             waiting(partition, self.evidence.unread(partition)),
             span(self.stall(partition))
         );
-        let cause = if self.is_fetching(partition) {
+        // Without members, only fetches that the broker saw earlier show that they have ended.
+        let has_ended = self.facts.members == 0 && !self.sees_fetches && partition.fetch.is_some();
+        let cause = if self.is_fetching(partition) && !has_ended {
             Cause::NotCommitting
         } else {
             Cause::NotFetching

@@ -34,7 +34,8 @@ impl<'a> Case<'a> {
                 .filter(|_| state != Cause::RecordsDeleted),
             self.lost_member(),
             self.commits_one_short().or_else(|| self.gave_up()),
-            self.starts_elsewhere()
+            self.skipped_at_restart()
+                .or_else(|| self.starts_elsewhere())
                 .or_else(|| self.starts_over())
                 .or_else(|| self.redelivery()),
             self.started_at_end(),
@@ -183,20 +184,42 @@ impl<'a> Case<'a> {
         )
     }
 
+    /// A consumer without membership restarted at the end, and then committed there.
+    fn skipped_at_restart(&self) -> Option<Concern> {
+        let skips = self.partitions().filter_map(|it| Some((it, it.skip()?)));
+        let skips: Vec<_> = skips.filter(|(_, it)| self.is_fresh(it.at)).collect();
+        let (first, _) = skips.first()?;
+        let count: u64 = skips.iter().map(|(_, it)| it.to.abs_diff(it.from)).sum();
+        let words = "has skipped records, because a consumer restarted at the end instead of at the committed offset";
+        let evidence = format!(
+            "It passed over up to {} in {}, and has since committed beyond them.",
+            counted(count, "record"),
+            counted(skips.len(), "partition")
+        );
+        let targets: Vec<_> = skips.iter().map(|(it, skip)| (*it, skip.from)).collect();
+        let (command, scope) = preview_resets(self.facts.group, &targets);
+        let advice = format!(
+            "Unless that is intended, it has lost its checkpoint, or seeks to the end. To get the records, stop it, let it start from the group's committed offsets, and preview a reset{scope}, which also repeats all later records:"
+        );
+        Some(Concern {
+            topic: Some(first.topic.to_owned()),
+            command: Some(command),
+            ..self.concern(Cause::SkippedAtRestart, words, &evidence, &advice)
+        })
+    }
+
     fn starts_elsewhere(&self) -> Option<Concern> {
-        let (partition, start) = self.fresh_starts().find(|(_, it)| {
-            it.committed.is_some_and(|offset| {
+        let (partition, start) = self.fresh_starts().find(|(partition, it)| {
+            let is_elsewhere = it.committed.is_some_and(|offset| {
                 offset != it.offset && (it.earliest..=it.end).contains(&offset)
-            })
+            });
+            is_elsewhere && !partition.position.has_resumed
         })?;
         let effect = if Some(start.offset) < start.committed {
             "reads records again"
         } else {
             "skips records"
         };
-        // A sink that stores its own offsets commits later, and resumes within what it had fetched.
-        let resumes = start.committed < Some(start.offset)
-            && Some(start.offset) <= partition.position.fetched_before;
         let is_far = start.offset.abs_diff(start.committed?) > 1;
         Some(
             self.concern(
@@ -205,7 +228,7 @@ impl<'a> Case<'a> {
                 &notes::jump(partition, self.now)?,
                 "Unless that is intended, as when it stores its offsets elsewhere, remove the seek or the start offset from the consumer.",
             )
-            .pattern_unless(!partition.is_compacted && is_far && !resumes),
+            .pattern_unless(!partition.is_compacted && is_far),
         )
     }
 

@@ -203,6 +203,20 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
         ));
         return Readers.fact(kind, sentences.join(" "));
     }
+    if start.gap > 0 {
+        // The first sentence is the evidence of the short answer.
+        sentences.retain(|_| missed > 0);
+        sentences.push(format!(
+            "{} began again at the end {}, after up to {} that its previous connection had not fetched. That is the effect of auto.offset.reset=latest or of a seek, as after the loss of a checkpoint.",
+            case.name(client),
+            case.ago(client.seen.get()),
+            counted(start.gap, "record")
+        ));
+        let advice = "If it needs every record, start it from its own last position, or subscribe with a group.id, and commit.";
+        return Readers
+            .fact(Cause::ReaderSkippedRecords, sentences.join(" "))
+            .advise(advice);
+    }
     sentences.push(format!(
         "It started {began}, and gets only newer ones. That is the effect of auto.offset.reset=latest, the default of most clients, or of a seek."
     ));
@@ -217,6 +231,11 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
 fn is_standalone(case: &Case<'_>, client: &Client) -> bool {
     let mut groups = case.groups.iter().filter(|it| it.row.members > 0);
     client.settings.protocol == "kafka" && !groups.any(|it| it.clients.contains(&key_of(client)))
+}
+
+/// Other users of librdkafka need a group.id.
+fn is_kcat(client: &Client) -> bool {
+    matches!(&*client.id, "rdkafka" | "kcat")
 }
 
 /// Ranks a reader without a group. One that has disconnected may have been a look with a tool.
@@ -244,16 +263,28 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
     let gets_nothing = start.ahead == 0 && case.writers.iter().all(|it| it.seen.get() <= began);
     let has_skipped =
         start.skipped_to_latest > start.ahead && (gets_nothing || client.is_connected());
-    let words = format!(
-        "has a consumer that started at or near the end, and skipped {}",
-        counted(start.skipped_to_latest, "older record")
-    );
+    let words = match start.gap {
+        0 => format!(
+            "has a consumer that started at or near the end, and skipped {}",
+            counted(start.skipped_to_latest, "older record")
+        ),
+        gap => format!(
+            "has a consumer that restarted at the end, and skipped up to {}",
+            counted(gap, "record")
+        ),
+    };
     let is_waiting = began + PATIENCE <= case.now.mono && !case.is_compacted();
+    // A group that it commits to knows better where it should have begun.
+    let has_group = case
+        .groups
+        .iter()
+        .any(|it| it.clients.contains(&key_of(client)));
+    let is_unusual = gets_nothing || start.gap > 0 && !is_kcat(client);
 
     finding
-        .brief_if(has_skipped, &words)
-        .pattern_unless(is_waiting)
-        .note_unless(gets_nothing && client.is_connected())
+        .brief_if(has_skipped && !has_group, &words)
+        .pattern_unless(is_waiting && gets_nothing)
+        .note_unless(is_unusual && client.is_connected())
 }
 
 fn rereads(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
@@ -266,10 +297,8 @@ fn rereads(case: &Case<'_>, client: &Rc<Client>) -> Option<Finding> {
             counted(connections, "time")
         );
         let has_restarted = connections > Rc::weak_count(client) as u64;
-        // Other users of librdkafka need a group.id.
-        let is_kcat = matches!(&*client.id, "rdkafka" | "kcat");
         let is_ranked =
-            has_restarted && !is_kcat && case.groups.is_empty() && case.is_fresh(client.seen.get());
+            has_restarted && !is_kcat(client) && case.groups.is_empty() && case.is_fresh(client.seen.get());
         Duplicates
             .fact(Cause::ReaderStartsOver, text)
             .advise("To resume or to share the work, subscribe with a group.id, and commit.")

@@ -1,0 +1,92 @@
+//! How far each client has fetched a partition, across its connections.
+//!
+//! A consumer that keeps its own position never asks for a group's offsets. So only its previous
+//! connection shows where it should have continued.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::bounded::insert_bounded;
+use crate::api::ConnectionId;
+use crate::broker::diagnosis::facts::group::Fetch;
+use crate::storage::data_dir::TopicUuid;
+
+/// A client, a topic and a partition.
+pub(in crate::broker) type ReadingKey = (u64, TopicUuid, u32);
+
+/// A connection's first fetch of a partition.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct FirstFetch {
+    pub(in crate::broker) connection: ConnectionId,
+    pub(in crate::broker) offset: i64,
+    /// Whether the client had asked for the latest offset, and this is the answer.
+    pub(in crate::broker) is_at_latest: bool,
+    pub(in crate::broker) at: Duration,
+}
+
+/// The connection on which a client last began to read a partition.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct Reading {
+    pub(in crate::broker) start: FirstFetch,
+    /// The offset of its first fetch, or of the last one in a fetch session that has ended.
+    fetched: i64,
+    /// The end of the partition when that session ended. Its last response may have reached it.
+    last_end: Option<i64>,
+    /// Whether it began at the end, and no earlier connection had read up to there.
+    has_skipped: bool,
+    /// Whether it began at the end, beyond the last fetch of the previous connection, and has not
+    /// committed that far yet.
+    pub(in crate::broker) is_after_gap: bool,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Readings(BTreeMap<ReadingKey, Reading>);
+
+impl Readings {
+    /// Returns `None` unless the client has skipped to the end. Otherwise returns the most offsets
+    /// since its previous connection, or 0 if no record is known to have arrived in between.
+    pub(in crate::broker) fn note_start(
+        &mut self,
+        key: ReadingKey,
+        start: FirstFetch,
+        is_fetching: impl Fn(ConnectionId) -> bool,
+    ) -> Option<u64> {
+        let previous = self.0.get(&key).copied();
+        let other = previous.map(|it| it.start.connection);
+        // Beside a running reader with the same client id, a start at the end is somebody's look.
+        if other == Some(start.connection) || start.is_at_latest && other.is_some_and(is_fetching) {
+            return start.is_at_latest.then_some(0);
+        }
+        let gap = match previous {
+            _ if !start.is_at_latest => None,
+            Some(it) if it.last_end.is_some_and(|end| end < start.offset) => {
+                Some(start.offset.abs_diff(it.fetched))
+            }
+            // On a quiet topic, the end is also where a reader continues that has read everything.
+            Some(it) if it.last_end.is_some() && !it.has_skipped => None,
+            _ => Some(0),
+        };
+        let reading = Reading {
+            start,
+            fetched: start.offset,
+            last_end: None,
+            has_skipped: gap.is_some(),
+            is_after_gap: start.is_at_latest
+                && previous.is_some_and(|it| it.fetched < start.offset),
+        };
+        insert_bounded(&mut self.0, key, reading);
+        gap
+    }
+
+    /// Notes the last fetch of a session that ends, and the end of its partition.
+    pub(in crate::broker) fn note_last_fetch(&mut self, key: ReadingKey, fetch: Fetch, end: i64) {
+        let reading = self.get_mut(key);
+        if let Some(reading) = reading.filter(|it| it.start.connection == fetch.connection) {
+            (reading.fetched, reading.last_end) = (fetch.offset, Some(end));
+        }
+    }
+
+    pub(in crate::broker) fn get_mut(&mut self, key: ReadingKey) -> Option<&mut Reading> {
+        self.0.get_mut(&key)
+    }
+}
