@@ -127,7 +127,7 @@ fn without_a_group_only_the_gap_counts_and_only_by_name() {
         expect(&mut admin, "WHY", &[]).await;
         let answer = expect(&mut admin, "WHY orders", &["reader_skipped_records"]).await;
         let text = answer["findings"][0]["text"].to_string();
-        assert!(text.contains("up to 4 records"), "{text}");
+        assert!(text.contains("about 4 records"), "{text}");
     });
 }
 
@@ -139,14 +139,12 @@ fn a_sink_that_resumes_where_it_had_fetched_is_no_finding_even_after_a_kill() {
             first.commit(0, 1).await;
             first.commit(1, 5).await;
             first.run(&sim, 10, &[2, 5]).await;
-            // No sample sees this fetch.
-            fetch(&mut first.connection, &[5, 5]).await;
-            if is_killed {
-                first.connection.close().await;
-                sim.sleep(50_000).await;
-            } else {
+            // No fetch follows the response that takes it to the end.
+            if !is_killed {
                 first.leave(None).await;
             }
+            first.connection.close().await;
+            sim.sleep(50_000).await;
             let mut second = Member::start(&sim, &["orders"], &[5, 5]).await;
             traffic(&sim, &mut 5, 15, Some(&mut second)).await;
             for request in ["WHY", "WHY g"] {

@@ -94,6 +94,10 @@ pub(super) struct Slot {
     pub(super) part: Option<FetchPart>,
     /// The offset of the first request for this partition.
     first_offset: i64,
+    /// The offset after the last records that it was sent.
+    pub(super) sent_end: i64,
+    /// The partition that a free slot had. Clients drop those whose records they still buffer.
+    dropped: Option<FetchPart>,
     /// The partition that reports its changes to this slot, and the index among its watchers.
     watch: Option<(PartitionKey, usize)>,
     /// The bytes counted towards `min_bytes`, and the offset after them.
@@ -241,9 +245,12 @@ impl Fetches {
         if let Some(slot) = fetch.slots.get_mut(index) {
             self.unwatch(slot);
             if let (None, Some(part)) = (&slot.part, &part) {
-                slot.first_offset = part.offset;
+                (slot.first_offset, slot.sent_end, slot.dropped) = (part.offset, 0, None);
             }
-            slot.part = part;
+            match part {
+                Some(_) => slot.part = part,
+                None => slot.dropped = slot.part.take(),
+            }
         }
         fetch.mark_changed(index);
     }
@@ -308,21 +315,17 @@ impl Fetches {
         })
     }
 
-    /// The partitions of a connection's fetch.
-    pub(in crate::broker) fn of_connection(
+    /// The client of a connection's fetch, and how far it has got in each partition.
+    pub(in crate::broker) fn progress(
         &self,
         connection: ConnectionId,
-    ) -> impl Iterator<Item = (&FetchPart, PartitionFetch)> {
+    ) -> impl Iterator<Item = (u64, &FetchPart, i64)> {
         let fetch = self.by_connection.get(&connection).into_iter();
-        fetch.flat_map(move |fetch| {
-            fetch.slots.iter().filter_map(move |slot| {
+        fetch.flat_map(|fetch| {
+            fetch.slots.iter().filter_map(|slot| {
                 crate::work::charge(crate::work::ITEM);
-                let part = slot.part.as_ref()?;
-                let last = PartitionFetch {
-                    first_offset: slot.first_offset,
-                    ..PartitionFetch::new(connection, &fetch.options, part, fetch.requested)
-                };
-                Some((part, last))
+                let part = slot.part.as_ref().or(slot.dropped.as_ref())?;
+                Some((fetch.options.client, part, part.offset.max(slot.sent_end)))
             })
         })
     }

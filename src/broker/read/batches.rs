@@ -460,6 +460,13 @@ fn prepare_next_request(fetch: &mut BatchFetch, results: &SlotResults) {
             let has_records = part.is_some_and(|part| part.piece.is_some());
             if has_records == served && (has_records || part.is_none_or(|part| part.has_more)) {
                 fetch.mark_changed(*index);
+                if let (true, Some(data), Some(slot)) = (served, part, fetch.slots.get_mut(*index))
+                {
+                    let from = slot.part.as_ref().map_or(0, |it| it.offset);
+                    slot.sent_end = from
+                        .saturating_add_unsigned(data.records)
+                        .min(data.high_watermark);
+                }
             }
         }
     }

@@ -187,21 +187,18 @@ impl<F: Fs> Broker<F> {
     /// Ends a connection's fetch session, and keeps how far it got since the last sample.
     pub(in crate::broker) fn end_fetch_session(&mut self, connection: ConnectionId) {
         let (all, store) = (&mut self.observations, &self.store);
-        for (part, fetch) in store.readers.waiters.fetches.of_connection(connection) {
-            let key = store.logs.partition_key(&part.topic, part.partition);
-            let found = key.and_then(|key| store.logs.topic_of(key).zip(store.logs.log(key)));
-            let Some((topic, log)) = found else {
+        for (client, part, offset) in store.readers.waiters.fetches.progress(connection) {
+            let Some(id) = store.topic_uuid(part.topic.as_bytes()) else {
                 continue;
             };
-            let reading = (fetch.client, topic.uuid, part.partition);
             all.readings
-                .note_last_fetch(reading, fetch, log.high_watermark());
+                .note_end((client, id, part.partition), connection, offset);
             if let Some(group) = all.readers.get(&connection)
                 && let Some(evidence) = all.groups.get_mut(group)
-                && let Some(position) = evidence.positions.entry(topic.uuid, part.partition)
+                && let Some(position) = evidence.positions.entry(id, part.partition)
                 && position.is_read_by(connection)
             {
-                position.fetch = Some(fetch);
+                position.reached = position.reached.max(Some(offset));
             }
         }
         self.store.readers.waiters.fetches.close(connection);

@@ -68,6 +68,8 @@ pub(in crate::broker) struct Position {
     pub(in crate::broker) equal_starts: u32,
     /// How far the consumer before `last_start` had fetched.
     pub(in crate::broker) fetched_before: Option<i64>,
+    /// How far `reader` had got when its fetch session ended, including its last response.
+    pub(in crate::broker) reached: Option<i64>,
     /// Whether `last_start` lay beyond the committed offset, but its predecessors had fetched the
     /// records in between. That is a sink that stores its own offsets, and commits later.
     pub(in crate::broker) has_resumed: bool,
@@ -168,9 +170,10 @@ impl Position {
         }
         self.fetched_before = fetched;
         let previous = self.last_start.replace(start);
+        let reached = fetched.max(self.reached.take());
         self.has_resumed = start.committed.is_some_and(|committed| {
             let is_unbroken = self.has_resumed || previous.is_none_or(|it| it.offset <= committed);
-            is_unbroken && committed < start.offset && Some(start.offset) <= fetched
+            is_unbroken && committed < start.offset && Some(start.offset) <= reached
         });
         let is_equal = previous.is_some_and(|previous| previous.offset == start.offset);
         self.equal_starts = if is_equal {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::bounded::insert_bounded;
 use crate::api::ConnectionId;
-use crate::broker::diagnosis::facts::group::Fetch;
 use crate::storage::data_dir::TopicUuid;
 
 /// A client, a topic and a partition.
@@ -28,13 +27,11 @@ pub(in crate::broker) struct FirstFetch {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::broker) struct Reading {
     pub(in crate::broker) start: FirstFetch,
-    /// The offset of its first fetch, or of the last one in a fetch session that has ended.
-    fetched: i64,
-    /// The end of the partition when that session ended. Its last response may have reached it.
-    last_end: Option<i64>,
+    /// How far it had got when a fetch session ended.
+    reached: Option<i64>,
     /// Whether it began at the end, and no earlier connection had read up to there.
     has_skipped: bool,
-    /// Whether it began at the end, beyond the last fetch of the previous connection, and has not
+    /// Whether it began at the end, beyond what the previous connection got, and has not
     /// committed that far yet.
     pub(in crate::broker) is_after_gap: bool,
 }
@@ -43,8 +40,8 @@ pub(in crate::broker) struct Reading {
 pub(in crate::broker) struct Readings(BTreeMap<ReadingKey, Reading>);
 
 impl Readings {
-    /// Returns `None` unless the client has skipped to the end. Otherwise returns the most offsets
-    /// since its previous connection, or 0 if no record is known to have arrived in between.
+    /// Returns `None` unless the client has skipped to the end. Otherwise returns the offsets
+    /// since its previous connection, or 0 if they are unknown.
     pub(in crate::broker) fn note_start(
         &mut self,
         key: ReadingKey,
@@ -57,32 +54,33 @@ impl Readings {
         if other == Some(start.connection) || start.is_at_latest && other.is_some_and(is_fetching) {
             return start.is_at_latest.then_some(0);
         }
-        let gap = match previous {
+        let gap = match previous.and_then(|it| Some((it.reached?, it.has_skipped))) {
             _ if !start.is_at_latest => None,
-            Some(it) if it.last_end.is_some_and(|end| end < start.offset) => {
-                Some(start.offset.abs_diff(it.fetched))
-            }
+            Some((reached, _)) if reached < start.offset => Some(start.offset.abs_diff(reached)),
             // On a quiet topic, the end is also where a reader continues that has read everything.
-            Some(it) if it.last_end.is_some() && !it.has_skipped => None,
+            Some((_, false)) => None,
             _ => Some(0),
         };
         let reading = Reading {
             start,
-            fetched: start.offset,
-            last_end: None,
+            reached: None,
             has_skipped: gap.is_some(),
-            is_after_gap: start.is_at_latest
-                && previous.is_some_and(|it| it.fetched < start.offset),
+            is_after_gap: gap > Some(0),
         };
         insert_bounded(&mut self.0, key, reading);
         gap
     }
 
-    /// Notes the last fetch of a session that ends, and the end of its partition.
-    pub(in crate::broker) fn note_last_fetch(&mut self, key: ReadingKey, fetch: Fetch, end: i64) {
+    /// Notes how far a fetch session has got at its end.
+    pub(in crate::broker) fn note_end(
+        &mut self,
+        key: ReadingKey,
+        connection: ConnectionId,
+        offset: i64,
+    ) {
         let reading = self.get_mut(key);
-        if let Some(reading) = reading.filter(|it| it.start.connection == fetch.connection) {
-            (reading.fetched, reading.last_end) = (fetch.offset, Some(end));
+        if let Some(reading) = reading.filter(|it| it.start.connection == connection) {
+            reading.reached = reading.reached.max(Some(offset));
         }
     }
 

@@ -207,7 +207,7 @@ fn without_group(case: &Case<'_>, client: &Rc<Client>) -> Finding {
         // The first sentence is the evidence of the short answer.
         sentences.retain(|_| missed > 0);
         sentences.push(format!(
-            "{} began again at the end {}, after up to {} that its previous connection had not fetched. That is the effect of auto.offset.reset=latest or of a seek, as after the loss of a checkpoint.",
+            "{} began again at the end {}, after about {} that its previous connection had not fetched. That is the effect of auto.offset.reset=latest or of a seek, as after the loss of a checkpoint.",
             case.name(client),
             case.ago(client.seen.get()),
             counted(start.gap, "record")
@@ -269,7 +269,7 @@ fn rank_reader(case: &Case<'_>, client: &Rc<Client>, finding: Finding) -> Findin
             counted(start.skipped_to_latest, "older record")
         ),
         gap => format!(
-            "has a consumer that restarted at the end, and skipped up to {}",
+            "has a consumer that restarted at the end, and skipped about {}",
             counted(gap, "record")
         ),
     };
