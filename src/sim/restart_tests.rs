@@ -246,3 +246,37 @@ fn a_second_start_at_the_end_does_not_excuse_the_first() {
         }
     });
 }
+
+#[test]
+fn a_consumer_that_crashes_on_a_record_between_samples_is_never_called_too_slow() {
+    for phase in 0..5 {
+        scenario(async move |sim, mut admin| {
+            let mut member = Member::start(&sim, &["orders"], &[5, 5]).await;
+            let (crash, mut is_up, mut stuck) = (35 + phase, true, 5);
+            for second in 0..crash + 39 {
+                let end = 6 + second;
+                admin.must("PUT orders/0 x").await;
+                admin.must("PUT orders/1 x").await;
+                // KafkaJS retries for about seven seconds, and returns after six.
+                if [crash + 7, crash + 20].contains(&second) {
+                    member.leave(None).await;
+                    is_up = false;
+                } else if [crash + 13, crash + 26].contains(&second) {
+                    member = Member::start(&sim, &["orders"], &[stuck, end - 7]).await;
+                    is_up = true;
+                }
+                if second < crash {
+                    stuck = end;
+                    member.commit(0, end).await;
+                }
+                if is_up {
+                    member.commit(1, end).await;
+                    fetch(&mut member.connection, &[stuck, end]).await;
+                }
+                sim.sleep(1000).await;
+                let answer = admin.listing("WHY").await.unwrap().concat();
+                assert!(!answer.contains("falling_behind"), "{phase}: {answer}");
+            }
+        });
+    }
+}

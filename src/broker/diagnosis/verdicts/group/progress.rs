@@ -546,6 +546,16 @@ impl<'a> Case<'a> {
         self.evidence.delay.is_some_and(Delay::is_steady) && self.partitions().all(is_fetched)
     }
 
+    /// Whether one consumer after another starts at the same record, and keeps asking for it. The
+    /// lag then grows because of that record, before the stall is long enough to be named.
+    fn restarts_at_record(&self) -> bool {
+        self.partitions().any(|it| {
+            let start = it.position.last_start.map(|start| start.offset);
+            let is_repeated = it.position.equal_starts > 1 && start == Some(self.first_unread(it));
+            is_repeated && self.evidence.unread(it) > 0 && self.is_refetching(it)
+        })
+    }
+
     pub(super) fn trend(&self) -> Diagnosis {
         let lag = counted(self.unread, "record");
         let trend = self
@@ -578,6 +588,7 @@ impl<'a> Case<'a> {
         } else if (trend.is_growing || is_certain)
             && self.unread > TREND_LAG_MIN
             && !self.trails_its_fetches()
+            && !self.restarts_at_record()
         {
             keeps_growing.set(keeps_growing.get() || trend.is_growing);
             self.falling_behind(rates)
