@@ -157,6 +157,38 @@ fn a_replayed_job_that_is_deleted_before_its_delivery_is_a_finding() {
 }
 
 #[test]
+fn a_replayed_job_that_is_compacted_before_its_delivery_is_a_finding() {
+    for is_kafka in [false, true] {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        let configs = [("cleanup.policy", "compact"), ("segment.bytes", "14")];
+        rig.create("t", 1, &configs);
+        rig.configure_queue(LIMIT, "1").unwrap();
+        for key in ["a", "b"] {
+            rig.put_keyed("t", key, Some("old"));
+        }
+        let held = receipts(&rig.jobs(2));
+        rig.ack_jobs(&held, REJECT).unwrap();
+        rig.change_kept(0..2, KeptAction::Replay);
+        for key in ["a", "c"] {
+            rig.put_keyed("t", key, Some("new"));
+        }
+        for _ in 0..10 {
+            rig.later(SECOND * 61);
+        }
+        if is_kafka {
+            rig.open_share_session();
+            assert_eq!(rig.acquired(1, true), [(1..2, 1)]);
+        } else {
+            assert_eq!(delivered(&rig.jobs(1)), [(1, 1)]);
+        }
+        assert_eq!(rig.stat("queue_lost_total"), 1);
+        let found = rig.call(ALICE, |it| it.explain_group(b"q")).unwrap();
+        let concerns = found.diagnosis.into_concerns(b"q");
+        assert!(concerns.iter().any(|it| it.cause == Cause::FailedJobsLost));
+    }
+}
+
+#[test]
 fn a_new_queue_or_topic_of_the_same_name_inherits_no_kept_job() {
     for request in [Request::Forget(b"q"), Request::Delete(b"t")] {
         let mut rig = Rig::with_kept_jobs(FsyncPolicy::Always, 4);

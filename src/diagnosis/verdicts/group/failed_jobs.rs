@@ -63,6 +63,11 @@ impl Case<'_> {
                 "Retention, a trim or damage took the records of",
                 "Replay failed jobs sooner, or set the topic's retention.ms=-1.",
             ),
+            Loss::Compacted => (
+                "replayed job",
+                "Compaction removed the records of",
+                "Later records have the same keys. If every job must run, set the topic's cleanup.policy=delete. The broker's log has the offsets.",
+            ),
             Loss::DeadLetters => (
                 "dead letter",
                 "Retention deleted",

@@ -219,7 +219,15 @@ impl Coordinator<'_> {
                     candidate.max_records
                 },
             };
-            match response.add(self, id, &wanted, &candidate) {
+            let added = response.add(self, id, &wanted, &candidate);
+            if candidate.is_offered
+                && let Ok((records, next)) = added
+            {
+                self.groups
+                    .shares
+                    .note_compacted(id, &(start..next), records);
+            }
+            match added {
                 Ok((_, next)) if next == start => break,
                 Ok((0, next)) => self.groups.shares.finish(id, start..next),
                 Ok(_) if candidate.is_suspect => *left = 0,

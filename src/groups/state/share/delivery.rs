@@ -41,6 +41,8 @@ pub(in crate::groups) struct Candidate {
     pub(in crate::groups) max_records: u64,
     /// Whether they failed so often that no other records may share their response.
     pub(in crate::groups) is_suspect: bool,
+    /// Whether a replay has offered them, so that each offset has had a record.
+    pub(in crate::groups) is_offered: bool,
     /// See [`Span::abandoned`].
     pub(in crate::groups) abandoned: Option<Abandoned>,
 }
@@ -116,6 +118,7 @@ impl Shares {
                 deliveries: span.deliveries,
                 max_records: max_records.min(free_locks),
                 is_suspect: excess.is_some(),
+                is_offered: false,
                 abandoned: span.abandoned,
             });
         }
@@ -124,7 +127,8 @@ impl Shares {
 
     /// The lowest offered jobs below `end`, or else the new records, if locks are left for them.
     fn first_delivery(&self, id: ShareId, end: i64, config: &ShareConfig) -> Option<Candidate> {
-        let offsets = match self.backlogs.first_offered(id) {
+        let offered = self.backlogs.first_offered(id);
+        let offsets = match &offered {
             Some(offered) => offered.start..offered.end.min(end),
             None => self.get(id)?.next..end,
         };
@@ -151,6 +155,7 @@ impl Shares {
             deliveries: 0,
             max_records,
             is_suspect: false,
+            is_offered: offered.is_some(),
             abandoned: None,
         })
     }

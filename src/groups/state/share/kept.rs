@@ -191,6 +191,21 @@ impl Shares {
         );
     }
 
+    /// Reports the offered jobs among `offsets` that compaction has removed: all but `found`.
+    pub(in crate::groups) fn note_compacted(
+        &mut self,
+        id: ShareId,
+        offsets: &Range<i64>,
+        found: u64,
+    ) {
+        let count = len(offsets).saturating_sub(found);
+        if count > 0 {
+            self.warn_of_loss(id, offsets, count, "compaction removed their records");
+            self.counters.lost += count;
+            self.note_loss(id, Loss::Compacted, count);
+        }
+    }
+
     fn warn_of_loss(&self, id: ShareId, offsets: &Range<i64>, count: u64, cause: &str) {
         if let Some(source) = self.get(id) {
             log::warn!(

@@ -13,6 +13,8 @@ pub(crate) enum Loss {
     KeptLimit,
     /// Retention, a trim or damage took the records of kept jobs, or of replayed ones that were waiting.
     KeptDeleted,
+    /// Compaction removed the records of replayed jobs before their delivery.
+    Compacted,
     /// Retention deleted dead letters.
     DeadLetters,
 }
