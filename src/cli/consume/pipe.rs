@@ -23,7 +23,8 @@ use crate::cli::failure::{Stop, failed};
 use crate::sys;
 
 /// How long a reader may take to read its first byte. A parent that waits for the exit never does.
-const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// A shorter `--timeout` allows this pause too: it is meant for the broker, not for a slow reader.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// No event reports that a pipe has become empty, so it is checked repeatedly: without a pause for
 /// this long, because a fast reader needs less than the shortest sleep.
@@ -162,15 +163,16 @@ impl Pipe {
         const EFFECT: &str = "the records in the pipe are not done, and will be delivered again";
         let idle = self.active_at.elapsed();
         let message = match self.timeout {
-            Some(timeout) if idle >= timeout => format!(
-                "the reader of stdout has read nothing for the {} ms of --timeout; {EFFECT}. \
-                 For a slow reader, omit --timeout, or make it longer than the reader's pauses",
-                timeout.as_millis()
-            ),
-            _ if !self.has_read && idle >= FIRST_READ_TIMEOUT => format!(
+            _ if idle < READ_TIMEOUT => return Ok(()),
+            _ if !self.has_read => format!(
                 "nothing has read stdout for {} s, so {EFFECT}; read the output before waiting \
                  for this command to end, or write it to a file",
-                FIRST_READ_TIMEOUT.as_secs()
+                READ_TIMEOUT.as_secs()
+            ),
+            Some(timeout) if idle >= timeout => format!(
+                "the reader of stdout has read nothing for {} s; {EFFECT}. For a slow reader, \
+                 omit --timeout, or make it longer than the reader's pauses",
+                idle.as_secs()
             ),
             _ => return Ok(()),
         };
@@ -285,6 +287,29 @@ mod tests {
                     assert!(failure.message().starts_with("nothing has read stdout"));
                 }
                 result => assert!(!fails && !result.unwrap(), "{has_read} {seconds}"),
+            }
+        }
+    }
+
+    #[test]
+    fn the_timeout_limits_a_pause_to_no_less_than_30_seconds() {
+        for (timeout, pause, fails) in [
+            (1, 29, false),
+            (1, 30, true),
+            (60, 59, false),
+            (60, 60, true),
+        ] {
+            let (mut pipe, mut reader, _) = open();
+            pipe.timeout = Some(Duration::from_secs(timeout));
+            pipe.push(b"a\nb\n").unwrap();
+            skip(&mut reader, 1);
+            assert!(!is_drained(&mut pipe).unwrap());
+            pipe.active_at -= Duration::from_secs(pause);
+            match is_drained(&mut pipe) {
+                Err(Stop::Failed(failure)) if fails => {
+                    assert!(failure.message().contains("omit --timeout"));
+                }
+                result => assert!(!fails && !result.unwrap(), "{timeout} {pause}"),
             }
         }
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mini_broker::testing::Broker;
 use rustix::io::ioctl_fionread;
 
-use crate::{PATIENCE, ended, printed, process, run, run_with_input, spawn, told};
+use crate::{PATIENCE, ended, printed, process, run, run_with_input, spawn};
 
 const KINDS: [&str; 2] = ["--group", "--queue"];
 const LINE_BYTES: usize = 100;
@@ -147,17 +147,14 @@ fn a_signal_ends_the_wait_and_keeps_the_progress_of_a_slow_reader() {
 }
 
 #[test]
-fn the_timeout_ends_the_wait_for_a_reader_and_names_the_remedy() {
-    for count in [10, 3000] {
-        for kind in KINDS {
-            let broker = with_records(count);
-            let mut child = consumer(&broker, kind, &["--timeout", "2s"]);
-            let message = told(&mut child);
-            assert!(message.contains("has read nothing for"), "{message}");
-            assert!(message.contains("omit --timeout"), "{message}");
-            assert_eq!(child.wait().unwrap().code(), Some(1));
-            assert!(rest(&broker, kind) == lines(0..count), "{kind} {count}");
-        }
+fn a_reader_may_pause_for_longer_than_a_short_timeout() {
+    for kind in KINDS {
+        let broker = with_records(10);
+        let mut child = consumer(&broker, kind, &["--timeout", "1s"]);
+        printed(&mut child, LINE_BYTES);
+        std::thread::sleep(Duration::from_secs(2));
+        assert_eq!(ended(child).good(), lines(1..10), "{kind}");
+        assert_eq!(rest(&broker, kind), "", "{kind}");
     }
 }
 
