@@ -43,6 +43,8 @@ pub(crate) struct Consume<'a> {
     pub max_inflight: u64,
     /// A consumer that has records and acknowledges none for so long loses its place.
     pub ack_wait: Option<Duration>,
+    /// The next owner of a partition waits for this consumer's ACKs, until none came for so long.
+    pub handover_wait: Option<Duration>,
 }
 
 /// The good answer to an ACK or COMMIT.

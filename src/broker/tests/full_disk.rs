@@ -156,6 +156,7 @@ fn what_groups_had_committed_comes_back_after_a_start_on_a_full_disk() {
             ack: AckMode::Manual,
             max_inflight: 100,
             ack_wait: None,
+            handover_wait: None,
         });
         rig.handle(BOB, &consume);
         let mut events = Vec::new();

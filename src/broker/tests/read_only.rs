@@ -137,6 +137,7 @@ fn a_group_goes_on_where_it_was_and_its_commits_are_refused() {
         ack: crate::api::AckMode::Manual,
         max_inflight: 1000,
         ack_wait: None,
+        handover_wait: None,
     });
     assert!(matches!(rig.handle(ALICE, &consume), Outcome::Streaming(_)));
     let mut found = Vec::new();

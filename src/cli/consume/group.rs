@@ -96,6 +96,7 @@ impl Run<'_> {
             token: Consumer::random_token()?,
             // A batch window would make a consumer that reads ahead wait for round trips.
             takes_batches: read_ahead.is_none(),
+            hands_over: read_ahead.is_none() && self.pipe.is_some(),
         };
         let topic = self.topic;
         let mut consumer =
@@ -268,8 +269,8 @@ impl Member<'_, '_> {
         self.consumer.poll(self.run.wait())
     }
 
-    /// The broker moves a partition without waiting for its commit, and committing the records in
-    /// the pipe beforehand would lose them if the reader died. So they are repeated.
+    /// A partition moves before its commit if the reader has stalled, or this member reads ahead.
+    /// Committing the records in the pipe beforehand would lose them if the reader died.
     fn warn_of_repeats(&mut self) {
         let moved = self.consumer.take_moved_uncommitted();
         if moved.is_empty() || self.run.pipe.is_none() {

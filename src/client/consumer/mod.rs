@@ -185,6 +185,7 @@ impl Consumer {
         let joining = Joining {
             token: Self::random_token()?,
             takes_batches: false,
+            hands_over: false,
         };
         Self::in_group_as(endpoint, group, topic, options, joining)
     }

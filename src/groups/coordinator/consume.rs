@@ -186,12 +186,17 @@ impl Coordinator<'_> {
         };
         self.store.logs().check_state_logs()?;
         let committed = self.groups.latest(subscription, partition);
+        let handover = self
+            .groups
+            .acknowledge_handover(connection, partition, below, now.mono);
         let Some(member) = self.groups.member_mut(connection) else {
             return Err(errors::topic_is_gone());
         };
         let was_full = member.is_held_back || member.room() == 0;
         let was_far_ahead = member.is_far_ahead();
-        let done = member.acknowledge(partition, below, committed, now.mono);
+        let whose = (connection, member.id);
+        let done =
+            handover.unwrap_or_else(|| member.acknowledge(partition, below, committed, now.mono));
         let has_caught_up = was_far_ahead && !member.is_far_ahead();
         let is_woken = was_full && member.room() > 0;
         self.renew_deadline(connection);
@@ -220,14 +225,10 @@ impl Coordinator<'_> {
             }
             Acknowledged::Nothing => self.groups.is_pending(subscription, partition),
             Acknowledged::Commit(below) => {
-                if let Err(error) = self.groups.commit(subscription, partition, below) {
-                    self.groups.take_back(subscription, partition);
-                    self.renew_deadline(connection);
-                    self.end_auto_consumer(connection, &error);
-                    return Err(error);
-                }
-                if let Some(found) = self.groups.get(subscription) {
-                    self.transactions.note_plain_commit(found.place(partition));
+                self.commit_acknowledged(connection, subscription, partition, below)?;
+                if handover.is_some() {
+                    self.groups
+                        .taken(whose, partition, below, self.store.turn());
                 }
                 true
             }
@@ -236,6 +237,25 @@ impl Coordinator<'_> {
             self.rebalance(subscription, JOINED);
         }
         Ok(Ticket::done(awaits_flush))
+    }
+
+    fn commit_acknowledged(
+        &mut self,
+        connection: ConnectionId,
+        subscription: SubscriptionId,
+        partition: u32,
+        below: i64,
+    ) -> Result<(), RequestError> {
+        if let Err(error) = self.groups.commit(subscription, partition, below) {
+            self.groups.take_back(subscription, partition);
+            self.renew_deadline(connection);
+            self.end_auto_consumer(connection, &error);
+            return Err(error);
+        }
+        if let Some(found) = self.groups.get(subscription) {
+            self.transactions.note_plain_commit(found.place(partition));
+        }
+        Ok(())
     }
 
     /// With `ack=auto`, only the end of the CONSUME can report that a limit refuses its commits.
@@ -250,7 +270,7 @@ impl Coordinator<'_> {
     /// A consumer's time to acknowledge something has changed.
     pub(in crate::groups) fn renew_deadline(&mut self, connection: ConnectionId) {
         let member = self.groups.member(connection);
-        let deadline = member.and_then(|it| it.joins_by.or(it.deadline()));
+        let deadline = member.and_then(Member::next_deadline);
         self.store.waiters_mut().set_deadline(connection, deadline);
     }
 
@@ -291,8 +311,14 @@ impl Coordinator<'_> {
         Ok(ticket)
     }
 
-    /// Ends a drain whose time is over, or a consumer that acknowledged nothing within `ack_wait`.
+    /// Ends a drain or handover whose time is over, or a consumer that exceeded `ack_wait`.
     pub(crate) fn check_deadline(&mut self, connection: ConnectionId, now: Now) {
+        if self
+            .groups
+            .expire_handover(connection, now.mono, self.store.turn())
+        {
+            self.renew_deadline(connection);
+        }
         let Some(member) = self.groups.member(connection) else {
             return;
         };

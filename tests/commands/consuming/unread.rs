@@ -4,6 +4,7 @@ use std::io::Read;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+use mini_broker::client::Admin;
 use mini_broker::testing::Broker;
 use rustix::io::ioctl_fionread;
 
@@ -159,26 +160,28 @@ fn a_reader_may_pause_for_longer_than_a_short_timeout() {
 }
 
 #[test]
-fn a_rebalance_that_repeats_the_records_in_the_pipe_is_reported() {
-    // The partition returns to the first consumer if the second one has left.
-    for second_stays in [false, true] {
+fn a_member_that_joins_gets_the_records_in_the_pipe_only_if_their_reader_leaves() {
+    for reader_leaves in [false, true] {
         let broker = Broker::start();
         run(&broker, &["topics", "create", "t", "-p", "2"]).good();
         for target in ["t/0", "t/1"] {
             run_with_input(&broker, &["produce", target], lines(0..10).as_bytes()).good();
         }
         let first = consumer(&broker, "--group", &[]);
-        let flags: &[&str] = if second_stays { &["--follow"] } else { &[] };
-        let mut second = consumer(&broker, "--group", flags);
-        if !second_stays {
-            assert!(second.wait_with_output().unwrap().status.success());
-            assert!(ended(first).err.contains("may be processed twice"));
-            continue;
-        }
-        let message = ended(first).err;
-        second.kill().unwrap();
-        second.wait().unwrap();
-        assert!(message.contains("may be processed twice"), "{message}");
+        let second = spawn(&broker, &["consume", "t", "--group", "g"]);
+        wait_until(|| {
+            let mut admin = Admin::connect(broker.addr()).unwrap();
+            let rows = admin.committed("g", "t").unwrap();
+            rows[0].owner != rows[1].owner
+        });
+        let mut output = if reader_leaves {
+            head(first, 0)
+        } else {
+            ended(first).good()
+        };
+        output += &ended(second).good();
+        output += &rest(&broker, "--group");
+        assert_eq!(output.lines().count(), 20, "{reader_leaves}");
     }
 }
 

@@ -25,14 +25,6 @@ fn joined_by(alice: Consume<'_>, bob: Consume<'_>) -> Rig {
     rig
 }
 
-/// The offsets that a connection is sent in the next turns.
-fn given(rig: &mut Rig, connection: ConnectionId) -> Vec<i64> {
-    let events: Vec<_> = (0..3).flat_map(|_| news(rig, connection)).collect();
-    let is_records = |event: &&TailEvent| matches!(event, TailEvent::Records { .. });
-    let records = events.iter().filter(is_records);
-    records.flat_map(offsets_of).collect()
-}
-
 #[test]
 fn a_join_repeats_no_record_whose_ack_was_in_transit() {
     let mut rig = joined(AHEAD);

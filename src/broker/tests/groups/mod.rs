@@ -4,6 +4,7 @@ mod begins;
 mod drain;
 mod expiry;
 mod gone;
+mod handover;
 mod replacement;
 mod underway;
 
@@ -19,6 +20,7 @@ const CONSUME: Consume<'_> = Consume {
     ack: AckMode::Manual,
     max_inflight: 1000,
     ack_wait: None,
+    handover_wait: None,
 };
 
 fn consume(rig: &mut Rig, connection: ConnectionId) {
@@ -41,6 +43,14 @@ fn news(rig: &mut Rig, connection: ConnectionId) -> Vec<TailEvent> {
     }
     rig.broker.end_turn();
     events
+}
+
+/// The offsets that a connection is sent in the next turns.
+fn given(rig: &mut Rig, connection: ConnectionId) -> Vec<i64> {
+    let events: Vec<_> = (0..3).flat_map(|_| news(rig, connection)).collect();
+    let is_records = |event: &&TailEvent| matches!(event, TailEvent::Records { .. });
+    let records = events.iter().filter(is_records);
+    records.flat_map(offsets_of).collect()
 }
 
 fn offsets_of(event: &TailEvent) -> Vec<i64> {

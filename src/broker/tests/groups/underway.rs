@@ -14,19 +14,6 @@ fn consume_auto(rig: &mut Rig, connection: ConnectionId) -> ConsumeId {
     rig.broker.commits_taken(connection).unwrap()
 }
 
-/// The offsets that a connection is given in the next turns.
-fn given(rig: &mut Rig, connection: ConnectionId) -> Vec<i64> {
-    let mut given = Vec::new();
-    for _ in 0..3 {
-        let events = news(rig, connection);
-        let records = events
-            .iter()
-            .filter(|event| matches!(event, TailEvent::Records { .. }));
-        given.extend(records.flat_map(offsets_of));
-    }
-    given
-}
-
 /// The machine of the connection has taken all records below that offset.
 fn take(rig: &mut Rig, connection: ConnectionId, consume: ConsumeId, below: i64) {
     let now = rig.now();

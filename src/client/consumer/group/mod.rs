@@ -33,6 +33,9 @@ pub(crate) const READ_AHEAD_BYTES: usize = 16 << 20;
 /// `batch_window=` of CONSUME, which bounds the memory of [`Member::deferred`].
 const BATCH_WINDOW_BYTES: usize = 8 << 20;
 
+/// `handover_wait=` of CONSUME: as long as the broker waits for a consumer with `ack=auto`.
+const HANDOVER_WAIT: Duration = Duration::from_mins(1);
+
 /// No further batch is decompressed for a poll that has this size.
 const POLL_BYTES_MAX: usize = 3 << 20;
 
@@ -61,6 +64,9 @@ pub(crate) struct Joining {
     /// Whether it takes stored batches. It must then acknowledge every poll, or else call
     /// `Consumer::skip_unacknowledged`.
     pub(crate) takes_batches: bool,
+    /// Whether the next owner of a partition waits for its commits. It must not read ahead then,
+    /// because that drops the records of partitions that have moved.
+    pub(crate) hands_over: bool,
 }
 
 /// See the module.
@@ -158,6 +164,10 @@ impl Member {
         if self.joining.takes_batches {
             rest += " batch_window=";
             rest += &BATCH_WINDOW_BYTES.to_string();
+        }
+        if self.joining.hands_over {
+            rest += " handover_wait=";
+            rest += &HANDOVER_WAIT.as_millis().to_string();
         }
         connection.ask(group_line("CONSUME", &self.group, &rest))?;
         self.connection = Some(connection);
@@ -562,11 +572,6 @@ impl Member {
             }
             Line::Assigned(partitions) => {
                 let is_ours = |partition: &u32| partitions.contains(partition);
-                // If the partition returns before its ACK arrives, no refusal shows the move.
-                let unanswered = self.owed.iter().map(|(partition, _)| partition);
-                let uncommitted = unanswered.chain(self.given.keys()).chain(into.last.keys());
-                self.moved_uncommitted
-                    .extend(uncommitted.filter(|partition| !is_ours(partition)));
                 self.given.retain(|partition, _| is_ours(partition));
                 self.positions.retain(|partition, _| is_ours(partition));
                 self.assigned = Some(partitions);

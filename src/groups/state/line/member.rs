@@ -84,6 +84,9 @@ pub(crate) struct Member {
     pub(in crate::groups) isolation: Isolation,
     max_inflight: u64,
     ack_wait: Option<Duration>,
+    handover_wait: Option<Duration>,
+    /// Since when it has sent no ACK, if the next owner of a partition may be waiting for one.
+    pub(super) handover_since: Option<Duration>,
     /// While its join waits for a drain: when that ends at the latest.
     pub(in crate::groups) joins_by: Option<Duration>,
     /// By number.
@@ -128,6 +131,7 @@ impl Member {
             from: consume.from,
             max_inflight: consume.max_inflight,
             ack_wait: consume.ack_wait,
+            handover_wait: consume.handover_wait,
             runs,
             is_untold: true,
             ..Self::default()
@@ -157,7 +161,8 @@ impl Member {
         self.is_untold = true;
     }
 
-    /// Releases the partitions that it does not keep, and sorts the others. With `ack=auto`, returns what it was sent of the former.
+    /// Releases the partitions that it does not keep, and sorts the others. Returns what it was
+    /// sent of the former, if their next owners wait for that.
     pub(in crate::groups::state) fn end_assignment(
         &mut self,
         keeps: impl Fn(u32) -> bool,
@@ -173,7 +178,13 @@ impl Member {
     }
 
     fn release(&mut self, held: Held) -> Option<Sent> {
-        let sent = held.sent().filter(|_| self.ack == AckMode::Auto);
+        let is_awaited = self.hands_over() && held.unacked.end().is_some();
+        if is_awaited {
+            self.handover_since = self.handover_since.max(self.idle_since);
+        }
+        let sent = held
+            .sent()
+            .filter(|_| is_awaited || self.ack == AckMode::Auto);
         self.inflight = self.inflight.saturating_sub(held.unacked.len());
         self.is_untold = true;
         self.turn = 0;
@@ -192,6 +203,26 @@ impl Member {
         if let Some(held) = self.parted.get_mut(&number) {
             held.unacked = Unacked::new(&self.runs);
         }
+    }
+
+    /// Whether the next owners of its partitions wait for its ACKs.
+    pub(in crate::groups) fn hands_over(&self) -> bool {
+        self.handover_wait.is_some()
+    }
+
+    /// When the next owners of its partitions stop waiting, unless it acknowledges something.
+    pub(super) fn handover_deadline(&self) -> Option<Duration> {
+        Some(self.handover_since?.saturating_add(self.handover_wait?))
+    }
+
+    /// It has acknowledged records of a partition that it lost.
+    pub(super) fn acknowledge_released(&mut self, number: u32, below: i64, mono: Duration) {
+        if let Some(held) = self.parted.get_mut(&number) {
+            held.unacked.acknowledge(below);
+            held.unacked.settle();
+        }
+        self.idle_since = self.idle_since.and(Some(mono));
+        self.handover_since = Some(mono);
     }
 
     /// It is told which partitions it has: their numbers.
@@ -385,6 +416,7 @@ impl Member {
             self.is_told_full = false;
             held.idle_before = held.idle_before.or(self.idle_since);
             self.idle_since = (self.inflight > 0).then_some(mono);
+            self.handover_since = self.handover_since.and(Some(mono));
         }
         let is_contested = std::mem::take(&mut held.is_contested) && committed != Some(held.acked);
         if below <= held.acked && !is_contested {
@@ -430,6 +462,12 @@ impl Member {
     /// When it loses its place, unless it acknowledges something.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         Some(self.idle_since?.saturating_add(self.ack_wait?))
+    }
+
+    /// The earliest time at which a drain, a handover or its membership ends.
+    pub(in crate::groups) fn next_deadline(&self) -> Option<Duration> {
+        let deadlines = [self.joins_by, self.handover_deadline(), self.deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     /// `ack_wait`.

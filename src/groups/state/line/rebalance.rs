@@ -95,6 +95,9 @@ impl Groups {
     ) -> Option<SubscriptionId> {
         let member = self.members.remove(&connection)?;
         let id = member.subscription;
+        if member.hands_over() {
+            self.give_up(connection, turn);
+        }
         if member.ack == AckMode::Auto && how == Leave::Stopped {
             for held in &member.held {
                 if let Some(sent) = held.sent() {
@@ -366,7 +369,7 @@ impl Groups {
         member.map(|owner| owner.contest(place.partition)).is_some()
     }
 
-    /// A member without acknowledgements has a partition no more: the next owner waits for what is out.
+    /// A member with `ack=auto` or `handover_wait` has lost a partition: the next owner waits.
     fn await_taken(
         &mut self,
         subscription: SubscriptionId,
@@ -470,5 +473,5 @@ pub(in crate::groups::state) struct Sent {
 pub(in crate::groups::state) struct Underway {
     pub(in crate::groups::state) subscription: SubscriptionId,
     end: i64,
-    next: i64,
+    pub(super) next: i64,
 }

@@ -26,7 +26,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         ..Remember::default()
     };
     let (mut from, mut ack) = (StartAt::Earliest, AckMode::Manual);
-    let (mut max_inflight, mut ack_wait) = (None, None);
+    let (mut max_inflight, mut ack_wait, mut handover_wait) = (None, None, None);
     while let Some((name, value)) = args.option()? {
         match name {
             "from" => from = start(value)?,
@@ -36,6 +36,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             "as" => remember.form = form(value)?,
             "token" => remember.token = Some(number("token", value, 1)?),
             "batch_window" => remember.batch_window = Some(number(name, value, 1)?),
+            "handover_wait" => handover_wait = Some(Duration::from_millis(number(name, value, 1)?)),
             _ => ack_wait = Some(Duration::from_millis(number("ack_wait", value, 1)?)),
         }
     }
@@ -49,6 +50,11 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             "batch_window needs ack=manual, because only an ACK reopens the window",
         ));
     }
+    if handover_wait.is_some() && ack == AckMode::Auto {
+        return Err(bad(
+            "handover_wait needs ack=manual; with ack=auto, the next owner always waits",
+        ));
+    }
     let max_inflight = max_inflight.unwrap_or(match ack {
         AckMode::Manual => MAX_INFLIGHT_DEFAULT,
         AckMode::Auto => INFLIGHT_MAX,
@@ -60,6 +66,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         ack,
         max_inflight,
         ack_wait,
+        handover_wait,
     };
     Ok(reading(Request::Consume(consume), remember))
 }

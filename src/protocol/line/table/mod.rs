@@ -185,7 +185,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
     },
     VerbSpec {
         name: "CONSUME",
-        usage: "CONSUME <group> <topic> [from=earliest|latest] [ack=manual|auto] [max_inflight=<n>] [as=tsv|json|value] [ack_wait=<ms>] [isolation=uncommitted] [token=<n>] [batch_window=<bytes>]",
+        usage: "CONSUME <group> <topic> [from=earliest|latest] [ack=manual|auto] [max_inflight=<n>] [as=tsv|json|value] [ack_wait=<ms>] [handover_wait=<ms>] [isolation=uncommitted] [token=<n>] [batch_window=<bytes>]",
         reply: "OK, then a line for each record as it arrives, and lines that begin with # for events",
         shape: Shape::Stream,
         options: &[
@@ -194,6 +194,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
             "max_inflight",
             "as",
             "ack_wait",
+            "handover_wait",
             "isolation",
             "token",
             "batch_window",
@@ -201,6 +202,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         about: &[
             "Shares a topic with the other consumers of the group, until STOP. ACK commits records;",
             "records without an ACK are delivered again. ack=auto needs no ACK; as=value needs ack=auto.",
+            "With handover_wait, a partition that moves waits for your ACKs, until none has come for so long.",
             "token is a random number of this consumer: after a reconnect, it replaces its former connection.",
             "batch_window is for programs that decode Kafka's record batches: # batch <partition> <bytes> precedes each.",
             "# assigned <partitions>: your partitions. # inflight <n>: no more records until you send an ACK.",

@@ -61,7 +61,7 @@ fn bad_arguments_are_refused_and_nothing_is_guessed() {
         "EXPLAIN orders; EXPLAIN orders 1 2; CREATE; CREATE a b; CREATE a partitions=0; ",
         "CREATE a partitions=; CREATE a partitions=+1; CREATE a partitions=4294967296; ",
         "CONSUME; CONSUME g; CONSUME g o x; CONSUME g o as=value; CONSUME g o from=0; CONSUME g o ack=none; ",
-        "CONSUME g o max_inflight=0; CONSUME g o max_inflight=10000001; CONSUME g o ack_wait=0; CONSUME g o token=0; CONSUME g o wait=1; ",
+        "CONSUME g o max_inflight=0; CONSUME g o max_inflight=10000001; CONSUME g o ack_wait=0; CONSUME g o handover_wait=0; CONSUME g o ack=auto handover_wait=1; CONSUME g o token=0; CONSUME g o wait=1; ",
         "ACK; ACK 1; ACK 1 -1; ACK x 1; ACK 1 latest; ACK 1 2 3; COMMIT; COMMIT g; COMMIT g o; COMMIT g o x; ",
         "COMMIT g o 1 2; COMMITTED; COMMITTED g; COMMITTED g o 1; GROUPS g; ",
         "ALTER; ALTER a; ALTER a b; ALTER a b=1 b=default; PARTITIONS; PARTITIONS a; PARTITIONS a 0; ",

@@ -1,0 +1,96 @@
+//! A partition moves while a consumer with `handover_wait` has not acknowledged its records.
+
+use super::*;
+
+const WAIT: Duration = Duration::from_secs(10);
+
+/// ALICE was sent three records of each of two partitions, and BOB has got partition 1.
+fn moved() -> Rig {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("t", 2, &[]);
+    for _ in 0..3 {
+        rig.put("t/0", "x");
+        rig.put("t/1", "x");
+    }
+    let request = Request::Consume(Consume {
+        handover_wait: Some(WAIT),
+        ..CONSUME
+    });
+    rig.handle(ALICE, &request);
+    assert_eq!(given(&mut rig, ALICE).len(), 6);
+    consume(&mut rig, BOB);
+    rig.put("t/1", "x");
+    rig
+}
+
+fn ack_moved(rig: &mut Rig, offset: i64) -> Result<CommitAnswer, ErrorCode> {
+    let partition = 1;
+    commit(rig, &Request::Ack { partition, offset }).map_err(|error| error.code)
+}
+
+#[test]
+fn the_next_owner_begins_after_the_last_ack() {
+    let mut rig = moved();
+    assert!(ack_moved(&mut rig, 3).is_err(), "it was not sent");
+    for offset in [1, 0, 2] {
+        assert!(given(&mut rig, BOB).is_empty());
+        assert_eq!(ack_moved(&mut rig, offset), Ok(CommitAnswer::Done));
+    }
+    assert_eq!(given(&mut rig, BOB), [3]);
+}
+
+#[test]
+fn the_next_owner_gets_the_unacknowledged_records_of_a_consumer_that_leaves() {
+    for is_closed in [true, false] {
+        let mut rig = moved();
+        ack(&mut rig, 2).unwrap();
+        ack_moved(&mut rig, 1).unwrap();
+        ack_moved(&mut rig, 0).unwrap();
+        if is_closed {
+            rig.broker.forget(ALICE, rig.now().mono);
+        } else {
+            rig.broker.stop(ALICE);
+        }
+        assert_eq!(given(&mut rig, BOB), [2, 3]);
+    }
+}
+
+#[test]
+fn the_wait_ends_once_no_partition_was_acknowledged_for_so_long() {
+    let mut rig = moved();
+    for partition in [1, 0] {
+        rig.pass(WAIT * 9 / 10);
+        assert!(given(&mut rig, BOB).is_empty());
+        let offset = 0;
+        commit(&mut rig, &Request::Ack { partition, offset }).unwrap();
+    }
+    rig.pass(WAIT * 9 / 10);
+    assert!(given(&mut rig, BOB).is_empty());
+    rig.pass(WAIT / 10);
+    assert_eq!(given(&mut rig, BOB), [1, 2, 3]);
+    assert_eq!(ack_moved(&mut rig, 2), Err(ErrorCode::NotAssigned));
+}
+
+#[test]
+fn a_partition_that_returns_repeats_no_record() {
+    for is_told in [true, false] {
+        let mut rig = moved();
+        if is_told {
+            assert!(given(&mut rig, ALICE).is_empty());
+        }
+        ack_moved(&mut rig, 0).unwrap();
+        rig.broker.stop(BOB);
+        ack_moved(&mut rig, 2).unwrap();
+        assert_eq!(given(&mut rig, ALICE), [3], "{is_told}");
+    }
+}
+
+#[test]
+fn the_next_owner_repeats_the_records_of_an_ack_that_was_not_written() {
+    let mut rig = moved();
+    ack_moved(&mut rig, 0).unwrap();
+    assert!(given(&mut rig, BOB).is_empty());
+    rig.fail_at(0, FaultKind::NoSpace);
+    assert_eq!(ack_moved(&mut rig, 2), Err(ErrorCode::DiskFull));
+    assert_eq!(given(&mut rig, BOB), [1, 2, 3]);
+}
