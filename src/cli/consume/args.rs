@@ -35,7 +35,7 @@ pub(crate) struct Args {
     #[arg(short, long)]
     pub(super) follow: bool,
 
-    /// Exit with 1 if no record arrives for this long, such as 5s, or if the pipe of a group or queue is not read for that long and at least 30s; a bare number is milliseconds. Waiting for new records needs --follow, or `--from latest --count N` without a group or queue
+    /// Exit with 1 if no record arrives for this long, such as 5s, or if the pipe of a group or queue is not read for that long and at least 5 minutes; a bare number is milliseconds. Waiting for new records needs --follow, or `--from latest --count N` without a group or queue
     #[arg(long, value_name = "DURATION", value_parser = online::milliseconds)]
     pub(super) timeout: Option<u64>,
 

@@ -23,8 +23,11 @@ use crate::cli::failure::{Stop, failed};
 use crate::sys;
 
 /// How long a reader may take to read its first byte. A parent that waits for the exit never does.
-/// A shorter `--timeout` allows this pause too: it is meant for the broker, not for a slow reader.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A reader that pauses for less is only slow, for example with a full buffer to work through.
+/// This is Kafka's default of `max.poll.interval.ms`.
+pub(super) const STALL_TIME: Duration = Duration::from_mins(5);
 
 /// No event reports that a pipe has become empty, so it is checked repeatedly: without a pause for
 /// this long, because a fast reader needs less than the shortest sleep.
@@ -144,7 +147,7 @@ impl Pipe {
             if is_gone {
                 return Err(Stop::Quiet);
             }
-            self.check_patience()?;
+            self.check_patience(self.active_at.elapsed())?;
             let waited = began.elapsed();
             if waited >= limit {
                 return Ok(false);
@@ -159,17 +162,15 @@ impl Pipe {
         }
     }
 
-    fn check_patience(&self) -> Result<(), Stop> {
+    fn check_patience(&self, idle: Duration) -> Result<(), Stop> {
         const EFFECT: &str = "the records in the pipe are not done, and will be delivered again";
-        let idle = self.active_at.elapsed();
         let message = match self.timeout {
-            _ if idle < READ_TIMEOUT => return Ok(()),
-            _ if !self.has_read => format!(
+            _ if !self.has_read && idle >= FIRST_READ_TIMEOUT => format!(
                 "nothing has read stdout for {} s, so {EFFECT}; read the output before waiting \
                  for this command to end, or write it to a file",
-                READ_TIMEOUT.as_secs()
+                FIRST_READ_TIMEOUT.as_secs()
             ),
-            Some(timeout) if idle >= timeout => format!(
+            Some(timeout) if idle >= timeout.max(STALL_TIME) => format!(
                 "the reader of stdout has read nothing for {} s; {EFFECT}. For a slow reader, \
                  omit --timeout, or make it longer than the reader's pauses",
                 idle.as_secs()
@@ -292,24 +293,23 @@ mod tests {
     }
 
     #[test]
-    fn the_timeout_limits_a_pause_to_no_less_than_30_seconds() {
+    fn the_timeout_limits_a_pause_to_no_less_than_five_minutes() {
         for (timeout, pause, fails) in [
-            (1, 29, false),
-            (1, 30, true),
-            (60, 59, false),
-            (60, 60, true),
+            (1, 299, false),
+            (1, 300, true),
+            (400, 399, false),
+            (400, 400, true),
         ] {
             let (mut pipe, mut reader, _) = open();
             pipe.timeout = Some(Duration::from_secs(timeout));
             pipe.push(b"a\nb\n").unwrap();
             skip(&mut reader, 1);
             assert!(!is_drained(&mut pipe).unwrap());
-            pipe.active_at -= Duration::from_secs(pause);
-            match is_drained(&mut pipe) {
+            match pipe.check_patience(Duration::from_secs(pause)) {
                 Err(Stop::Failed(failure)) if fails => {
                     assert!(failure.message().contains("omit --timeout"));
                 }
-                result => assert!(!fails && !result.unwrap(), "{timeout} {pause}"),
+                result => assert!(!fails && result.is_ok(), "{timeout} {pause}"),
             }
         }
     }
