@@ -43,7 +43,8 @@ pub(crate) struct Consume<'a> {
     pub max_inflight: u64,
     /// A consumer that has records and acknowledges none for so long loses its place.
     pub ack_wait: Option<Duration>,
-    /// The next owner of a partition waits for this consumer's ACKs, until none came for so long.
+    /// The next owner of a partition, if it has this option too, waits for this consumer's ACKs
+    /// until none has come for so long.
     pub handover_wait: Option<Duration>,
 }
 
@@ -139,6 +140,8 @@ pub(crate) enum TailEvent {
     },
     /// The partitions that a consumer has from here on, ascending.
     Assigned(Vec<u32>),
+    /// Those of them whose former owners are still acknowledging records, ascending.
+    Awaited(Vec<u32>),
     /// A consumer's place in a partition is not there any more; it goes on at another.
     Reset {
         /// The partition's number.

@@ -18,7 +18,7 @@ use crate::client::{
 
 use super::super::Failure;
 use super::super::failure::Stop;
-use super::pipe::Pipe;
+use super::pipe::{Pipe, STALL_TIME};
 use super::read_ahead::{ReadAhead, count_owners};
 use super::{POLL, Run};
 use crate::util::ordered::CollectTree;
@@ -28,6 +28,9 @@ const NAMED_PARTITIONS: usize = 10;
 
 /// How often the records that a slow reader has taken from the pipe are committed.
 const PARTIAL_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the next owner of a partition waits for a commit, if no pipe can delay that.
+const FILE_HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
 /// A group, and what of the topic's partitions is wanted of it.
 struct Member<'a, 'r> {
@@ -56,6 +59,8 @@ struct Member<'a, 'r> {
     partly_committed_at: Instant,
     /// Whether it was told that this consumer got nothing to do.
     is_idle_told: bool,
+    /// Whether it was told that this consumer waits for another.
+    is_handover_told: bool,
     /// When the broker was asked last what is left.
     asked: Instant,
     /// Partitions that had not reached their end at the last full check.
@@ -96,7 +101,11 @@ impl Run<'_> {
             token: Consumer::random_token()?,
             // A batch window would make a consumer that reads ahead wait for round trips.
             takes_batches: read_ahead.is_none(),
-            hands_over: read_ahead.is_none() && self.pipe.is_some(),
+            handover_wait: match (&read_ahead, &self.pipe) {
+                (Some(_), _) => None,
+                (None, Some(_)) => Some(STALL_TIME),
+                (None, None) => Some(FILE_HANDOVER_WAIT),
+            },
         };
         let topic = self.topic;
         let mut consumer =
@@ -119,6 +128,7 @@ impl Run<'_> {
             unread: VecDeque::new(),
             partly_committed_at: Instant::now(),
             is_idle_told: false,
+            is_handover_told: false,
             asked: Instant::now(),
             unfinished: Vec::new(),
             run: self,
@@ -227,8 +237,8 @@ impl Member<'_, '_> {
             };
             let count = records.as_ref().map_or(0, Records::len);
             let is_idle = records.as_ref().is_some_and(Records::is_empty);
-            if is_idle && !self.consumer.is_placed() {
-                // The wait for the assignment does not count toward --timeout.
+            if is_idle && !(self.consumer.is_placed() && self.consumer.awaited().is_empty()) {
+                // The wait for the assignment, or for a handover, does not count toward --timeout.
                 self.run.heard = Instant::now();
             } else if is_idle {
                 self.run.check_patience()?;
@@ -247,6 +257,7 @@ impl Member<'_, '_> {
             }
             if is_idle {
                 self.tell_of_no_share();
+                self.tell_of_handover();
             }
             let is_done = if self.run.left == Some(0) {
                 self.is_committed()
@@ -269,7 +280,7 @@ impl Member<'_, '_> {
         self.consumer.poll(self.run.wait())
     }
 
-    /// A partition moves before its commit if the reader has stalled, or this member reads ahead.
+    /// A partition moves before its commit if the reader stalls, or a member has no `handover_wait`.
     /// Committing the records in the pipe beforehand would lose them if the reader died.
     fn warn_of_repeats(&mut self) {
         let moved = self.consumer.take_moved_uncommitted();
@@ -321,6 +332,18 @@ impl Member<'_, '_> {
             }
         }
         Ok(unread)
+    }
+
+    fn tell_of_handover(&mut self) {
+        let awaited = self.consumer.awaited();
+        if !awaited.is_empty() && !std::mem::replace(&mut self.is_handover_told, true) {
+            self.run.progress.tell(&format!(
+                "waiting until another consumer of group {} has finished the records that it got \
+                 of {}; to share slow work sooner, use --queue",
+                self.name,
+                partition_list(self.run.topic, awaited)
+            ));
+        }
     }
 
     /// Tells a consumer that got no partition why.

@@ -29,6 +29,7 @@ pub(super) enum Line {
     Acknowledged,
     Refused(Error),
     Assigned(Vec<u32>),
+    Awaited(Vec<u32>),
     Skip(Error),
     /// About what matters to nobody here.
     Other,
@@ -130,13 +131,13 @@ fn about(line: &[u8], topic: &Arc<str>) -> Option<Line> {
     let words: Vec<&str> = text.split(' ').collect();
     let number = |at: usize| words.get(at)?.parse::<i64>().ok();
     let partition = || number_of(words.get(2)?.as_bytes());
+    let partitions = || -> Option<Vec<u32>> {
+        let numbers = words.get(2)?.split(',').filter(|number| *number != "-");
+        numbers.map(|number| number.parse().ok()).collect()
+    };
     match *words.get(1)? {
-        "assigned" => {
-            let list = words.get(2)?;
-            let numbers = list.split(',').filter(|number| *number != "-");
-            let numbers: Option<Vec<u32>> = numbers.map(|n| n.parse().ok()).collect();
-            Some(Line::Assigned(numbers?))
-        }
+        "assigned" => Some(Line::Assigned(partitions()?)),
+        "awaited" => Some(Line::Awaited(partitions()?)),
         "batch" => Some(Line::Batch(partition()?, words.get(3)?.parse().ok()?)),
         "inflight" => Some(Line::Full),
         "reset" => Some(Line::Skip(Error::Reset {

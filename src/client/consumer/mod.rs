@@ -185,7 +185,7 @@ impl Consumer {
         let joining = Joining {
             token: Self::random_token()?,
             takes_batches: false,
-            hands_over: false,
+            handover_wait: None,
         };
         Self::in_group_as(endpoint, group, topic, options, joining)
     }
@@ -340,6 +340,15 @@ impl Consumer {
         match &mut self.source {
             Source::Assigned(_) => Ok(()),
             Source::Group(member) => member.wait_for_answers(None),
+        }
+    }
+
+    /// The partitions of a group's member whose former owners are still processing records.
+    #[cfg(feature = "cli")]
+    pub(crate) fn awaited(&self) -> &[u32] {
+        match &self.source {
+            Source::Assigned(_) => &[],
+            Source::Group(member) => &member.awaited,
         }
     }
 

@@ -346,6 +346,9 @@ impl Coordinator<'_> {
         if let Some(numbers) = self.groups.tell(reader.connection, self.store.turn()) {
             return Resumed::Event(TailEvent::Assigned(numbers));
         }
+        if let Some(numbers) = self.groups.tell_awaited(reader.connection) {
+            return Resumed::Event(TailEvent::Awaited(numbers));
+        }
         let mut from = None;
         while let Some(next) = self.next_of(reader, from) {
             from = Some(next.place);

@@ -144,11 +144,8 @@ pub(super) fn write_event(event: &TailEvent, remember: &Remember, out: &mut Vec<
             offset,
             next,
         } => drop(writeln!(out, "# corrupt {partition} {offset} {next}")),
-        TailEvent::Assigned(partitions) if partitions.is_empty() => out.extend(b"# assigned -\n"),
-        TailEvent::Assigned(partitions) => {
-            let numbers: Vec<_> = partitions.iter().map(ToString::to_string).collect();
-            drop(writeln!(out, "# assigned {}", numbers.join(",")));
-        }
+        TailEvent::Assigned(partitions) => write_partitions("assigned", partitions, out),
+        TailEvent::Awaited(partitions) => write_partitions("awaited", partitions, out),
         TailEvent::Reset {
             partition,
             from,
@@ -156,6 +153,16 @@ pub(super) fn write_event(event: &TailEvent, remember: &Remember, out: &mut Vec<
         } => drop(writeln!(out, "# reset {partition} {from} {to}")),
         TailEvent::Inflight(count) => drop(writeln!(out, "# inflight {count}")),
     }
+}
+
+fn write_partitions(event: &str, partitions: &[u32], out: &mut Vec<u8>) {
+    let numbers: Vec<_> = partitions.iter().map(ToString::to_string).collect();
+    let list = if numbers.is_empty() {
+        "-".to_owned()
+    } else {
+        numbers.join(",")
+    };
+    drop(writeln!(out, "# {event} {list}"));
 }
 
 fn write_records(form: Form, partition: u32, records: &Records, ends: [i64; 2], out: &mut Vec<u8>) {

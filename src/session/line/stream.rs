@@ -165,7 +165,10 @@ fn end_of(event: &TailEvent) -> Option<End> {
             next_offset: *next,
             payload_bytes: 0,
         }),
-        TailEvent::Assigned(_) | TailEvent::Reset { .. } | TailEvent::Inflight(_) => None,
+        TailEvent::Assigned(_)
+        | TailEvent::Awaited(_)
+        | TailEvent::Reset { .. }
+        | TailEvent::Inflight(_) => None,
     }
 }
 

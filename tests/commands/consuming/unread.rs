@@ -8,7 +8,7 @@ use mini_broker::client::Admin;
 use mini_broker::testing::Broker;
 use rustix::io::ioctl_fionread;
 
-use crate::{PATIENCE, ended, printed, process, run, run_with_input, spawn};
+use crate::{PATIENCE, ended, printed, process, run, run_with_input, spawn, told};
 
 const KINDS: [&str; 2] = ["--group", "--queue"];
 const LINE_BYTES: usize = 100;
@@ -168,16 +168,18 @@ fn a_member_that_joins_gets_the_records_in_the_pipe_only_if_their_reader_leaves(
             run_with_input(&broker, &["produce", target], lines(0..10).as_bytes()).good();
         }
         let first = consumer(&broker, "--group", &[]);
-        let second = spawn(&broker, &["consume", "t", "--group", "g"]);
-        wait_until(|| {
-            let mut admin = Admin::connect(broker.addr()).unwrap();
-            let rows = admin.committed("g", "t").unwrap();
-            rows[0].owner != rows[1].owner
-        });
+        let mut second = spawn(&broker, &["consume", "t", "-g", "g", "--timeout", "1s"]);
+        assert!(told(&mut second).contains("waiting until another consumer"));
+        std::thread::sleep(Duration::from_millis(1500));
+        let mut admin = Admin::connect(broker.addr()).unwrap();
+        let rows = admin.committed("g", "t").unwrap();
+        assert_eq!(rows[0].owner, rows[1].owner, "the first has the records");
         let mut output = if reader_leaves {
             head(first, 0)
         } else {
-            ended(first).good()
+            let first = ended(first);
+            assert_eq!(first.err, "");
+            first.good()
         };
         output += &ended(second).good();
         output += &rest(&broker, "--group");

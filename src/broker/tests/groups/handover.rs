@@ -4,21 +4,28 @@ use super::*;
 
 const WAIT: Duration = Duration::from_secs(10);
 
-/// ALICE was sent three records of each of two partitions, and BOB has got partition 1.
-fn moved() -> Rig {
+const HANDING_OVER: Consume<'_> = Consume {
+    handover_wait: Some(WAIT),
+    ..CONSUME
+};
+
+/// ALICE was sent three records of each of two partitions.
+fn holding() -> Rig {
     let mut rig = Rig::new(FsyncPolicy::Always);
     rig.create("t", 2, &[]);
     for _ in 0..3 {
         rig.put("t/0", "x");
         rig.put("t/1", "x");
     }
-    let request = Request::Consume(Consume {
-        handover_wait: Some(WAIT),
-        ..CONSUME
-    });
-    rig.handle(ALICE, &request);
+    rig.handle(ALICE, &Request::Consume(HANDING_OVER));
     assert_eq!(given(&mut rig, ALICE).len(), 6);
-    consume(&mut rig, BOB);
+    rig
+}
+
+/// BOB has got partition 1, which has a fourth record.
+fn moved() -> Rig {
+    let mut rig = holding();
+    rig.handle(BOB, &Request::Consume(HANDING_OVER));
     rig.put("t/1", "x");
     rig
 }
@@ -36,6 +43,45 @@ fn the_next_owner_begins_after_the_last_ack() {
         assert!(given(&mut rig, BOB).is_empty());
         assert_eq!(ack_moved(&mut rig, offset), Ok(CommitAnswer::Done));
     }
+    assert_eq!(given(&mut rig, BOB), [3]);
+    assert_eq!(ack_moved(&mut rig, 2), Ok(CommitAnswer::Done), "again");
+}
+
+#[test]
+fn the_next_owner_is_told_when_its_wait_begins_and_ends() {
+    let awaited = |rig: &mut Rig| -> Vec<_> {
+        let events = (0..3).flat_map(|_| news(rig, BOB));
+        let lists = events.filter_map(|event| match event {
+            TailEvent::Awaited(partitions) => Some(partitions),
+            _ => None,
+        });
+        lists.collect()
+    };
+    let mut rig = moved();
+    assert_eq!(awaited(&mut rig), [[1]]);
+    ack_moved(&mut rig, 2).unwrap();
+    assert_eq!(awaited(&mut rig), [Vec::<u32>::new()]);
+}
+
+#[test]
+fn an_owner_without_the_option_does_not_wait() {
+    let mut rig = holding();
+    consume(&mut rig, BOB);
+    assert_eq!(given(&mut rig, BOB), [0, 1, 2]);
+    assert_eq!(ack_moved(&mut rig, 2), Err(ErrorCode::NotAssigned));
+}
+
+#[test]
+fn the_next_owner_does_not_wait_for_records_that_a_reset_has_skipped() {
+    let mut rig = holding();
+    let request = Request::Commit {
+        group: b"g",
+        target: target_of("t/1"),
+        offset: OffsetSpec::Latest,
+    };
+    commit(&mut rig, &request).unwrap();
+    rig.handle(BOB, &Request::Consume(HANDING_OVER));
+    rig.put("t/1", "x");
     assert_eq!(given(&mut rig, BOB), [3]);
 }
 

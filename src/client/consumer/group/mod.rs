@@ -33,9 +33,6 @@ pub(crate) const READ_AHEAD_BYTES: usize = 16 << 20;
 /// `batch_window=` of CONSUME, which bounds the memory of [`Member::deferred`].
 const BATCH_WINDOW_BYTES: usize = 8 << 20;
 
-/// `handover_wait=` of CONSUME: as long as the broker waits for a consumer with `ack=auto`.
-const HANDOVER_WAIT: Duration = Duration::from_mins(1);
-
 /// No further batch is decompressed for a poll that has this size.
 const POLL_BYTES_MAX: usize = 3 << 20;
 
@@ -64,9 +61,9 @@ pub(crate) struct Joining {
     /// Whether it takes stored batches. It must then acknowledge every poll, or else call
     /// `Consumer::skip_unacknowledged`.
     pub(crate) takes_batches: bool,
-    /// Whether the next owner of a partition waits for its commits. It must not read ahead then,
-    /// because that drops the records of partitions that have moved.
-    pub(crate) hands_over: bool,
+    /// `handover_wait=` of CONSUME. A member that reads ahead cannot have it, because it drops the
+    /// records of partitions that have moved.
+    pub(crate) handover_wait: Option<Duration>,
 }
 
 /// See the module.
@@ -81,6 +78,8 @@ pub(super) struct Member {
     connection: Option<Connection>,
     /// `None` until the broker said which, on this connection.
     pub(super) assigned: Option<Vec<u32>>,
+    /// See `Consumer::awaited`.
+    pub(super) awaited: Vec<u32>,
     /// What the polls gave and no ACK was sent for.
     given: Last,
     /// Those that were not answered yet.
@@ -122,6 +121,7 @@ impl Member {
             joining,
             connection: None,
             assigned: None,
+            awaited: Vec::new(),
             given: Last::new(),
             owed: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -165,9 +165,9 @@ impl Member {
             rest += " batch_window=";
             rest += &BATCH_WINDOW_BYTES.to_string();
         }
-        if self.joining.hands_over {
+        if let Some(wait) = self.joining.handover_wait {
             rest += " handover_wait=";
-            rest += &HANDOVER_WAIT.as_millis().to_string();
+            rest += &wait.as_millis().to_string();
         }
         connection.ask(group_line("CONSUME", &self.group, &rest))?;
         self.connection = Some(connection);
@@ -185,6 +185,7 @@ impl Member {
     fn lose(&mut self) {
         self.connection = None;
         self.assigned = None;
+        self.awaited.clear();
         self.waiting.clear();
         self.deferred.clear();
         self.is_held_back = false;
@@ -577,6 +578,7 @@ impl Member {
                 self.assigned = Some(partitions);
                 into.is_reassigned = true;
             }
+            Line::Awaited(partitions) => self.awaited = partitions,
             Line::Skip(error) => {
                 if let Error::Reset { partition, .. } = &error {
                     self.positions.remove(partition);

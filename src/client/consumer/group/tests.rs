@@ -10,7 +10,7 @@ use super::*;
 const JOINING: Joining = Joining {
     token: 7,
     takes_batches: false,
-    hands_over: false,
+    handover_wait: None,
 };
 
 /// A consumer that has two partitions, and the broker's side of its connection.

@@ -87,6 +87,8 @@ pub(crate) struct Member {
     handover_wait: Option<Duration>,
     /// Since when it has sent no ACK, if the next owner of a partition may be waiting for one.
     pub(super) handover_since: Option<Duration>,
+    /// The partitions of its last `# awaited` event.
+    pub(super) awaited: Vec<u32>,
     /// While its join waits for a drain: when that ends at the latest.
     pub(in crate::groups) joins_by: Option<Duration>,
     /// By number.

@@ -259,7 +259,9 @@ impl Groups {
             }
         }
         for (number, whose, sent) in sent {
-            self.await_taken(id, number, whose, sent);
+            if self.is_awaited(id, number, whose.0, sent.end) {
+                self.await_taken(id, number, whose, sent);
+            }
         }
         changed.into_iter().collect()
     }

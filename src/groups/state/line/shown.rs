@@ -101,8 +101,7 @@ impl<'a> GroupView<'a> for LineView<'a> {
 
     fn owner(&self, (topic, _): (&str, TopicUuid), partition: u32) -> Option<String> {
         let id = self.groups.find(self.name, topic)?;
-        let owner = self.groups.member(self.groups.owner(id, partition)?)?;
-        Some(owner.name.to_string())
+        Some(self.groups.processor(id, partition)?.name.to_string())
     }
 
     fn empty_since(&self) -> Option<Duration> {

@@ -202,7 +202,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         about: &[
             "Shares a topic with the other consumers of the group, until STOP. ACK commits records;",
             "records without an ACK are delivered again. ack=auto needs no ACK; as=value needs ack=auto.",
-            "With handover_wait, a partition that moves waits for your ACKs, until none has come for so long.",
+            "Consumers with handover_wait wait for each other's ACKs when a partition moves: # awaited <partitions>.",
             "token is a random number of this consumer: after a reconnect, it replaces its former connection.",
             "batch_window is for programs that decode Kafka's record batches: # batch <partition> <bytes> precedes each.",
             "# assigned <partitions>: your partitions. # inflight <n>: no more records until you send an ACK.",
