@@ -174,6 +174,10 @@ fn a_member_that_joins_gets_the_records_in_the_pipe_only_if_their_reader_leaves(
         let mut admin = Admin::connect(broker.addr()).unwrap();
         let rows = admin.committed("g", "t").unwrap();
         assert_eq!(rows[0].owner, rows[1].owner, "the first has the records");
+        let report = run(&broker, &["groups", "explain", "g"]).text();
+        let owner = rows[0].owner.as_deref().unwrap();
+        let is_of_first = |line: &&str| line.starts_with("t/") && line.ends_with(owner);
+        assert_eq!(report.lines().filter(is_of_first).count(), 2, "{report}");
         let mut output = if reader_leaves {
             head(first, 0)
         } else {

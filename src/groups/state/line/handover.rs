@@ -51,7 +51,7 @@ impl Groups {
     pub(super) fn processor(&self, id: SubscriptionId, partition: u32) -> Option<&Member> {
         let subscription = self.get(id)?;
         let owner = self.member(subscription.owner(partition)?)?;
-        if !owner.awaited.contains(&partition) {
+        if owner.awaited.binary_search(&partition).is_err() {
             return Some(owner);
         }
         let former = subscription.members.iter().find_map(|&connection| {

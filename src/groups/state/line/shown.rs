@@ -1,6 +1,6 @@
 //! Groups of CONSUME, for people who ask.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -72,19 +72,24 @@ impl<'a> GroupView<'a> for LineView<'a> {
     }
 
     fn members(&self) -> Vec<GroupMember> {
-        let members = self
-            .groups
-            .members_in(self.name)
-            .map(|(topic, member)| GroupMember {
-                name: member.name.to_string(),
-                client: None,
-                host: member.host().to_owned(),
-                partitions: member
-                    .held
-                    .iter()
-                    .map(|held| (Rc::clone(topic), held.number))
-                    .collect(),
-            });
+        let members = || self.groups.members_in(self.name);
+        // During a handover, the former owner is the one whose progress matters.
+        let mut partitions = BTreeMap::<_, Vec<_>>::new();
+        for (topic, member) in members() {
+            for held in &member.held {
+                let processor = self.groups.processor(member.subscription, held.number);
+                let own = partitions
+                    .entry(processor.unwrap_or(member).id)
+                    .or_default();
+                own.push((Rc::clone(topic), held.number));
+            }
+        }
+        let members = members().map(|(_, member)| GroupMember {
+            name: member.name.to_string(),
+            client: None,
+            host: member.host().to_owned(),
+            partitions: partitions.remove(&member.id).unwrap_or_default(),
+        });
         members.collect()
     }
 
