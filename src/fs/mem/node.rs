@@ -209,6 +209,7 @@ impl FileNode {
             len,
             durable: pages,
             durable_len: len,
+            modified_ms: self.modified_ms,
             ..Self::default()
         }
     }
