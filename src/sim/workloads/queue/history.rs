@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use super::LOCK_MS;
 use crate::sim::world::{Sim, Step};
 use crate::storage::FsyncPolicy;
 
@@ -171,7 +172,7 @@ impl History {
         if finished.attempted == Some(Action::Reject) {
             return has_dead_letters || finished.is_last;
         }
-        has_dead_letters && self.may_have_extra_letters(sim)
+        has_dead_letters && self.may_have_extra_letters(sim) || may_be_ignored(sim, finished)
     }
 
     /// After a fault, a job can be unfinished although its dead letter is durable.
@@ -220,6 +221,16 @@ impl History {
 
 fn steps_of(first: &Delivery, second: &Delivery) -> RangeInclusive<Step> {
     first.requested.min(second.requested)..=first.received.max(second.received)
+}
+
+/// Whether the lock may have ended before the acknowledgement. If the job has failed meanwhile, a
+/// Kafka worker gets no error: as in Kafka, offsets below the start offset are ignored.
+fn may_be_ignored(sim: &Sim, delivery: &Delivery) -> bool {
+    delivery.finished.is_some_and(|finished| {
+        let steps = delivery.requested..=finished;
+        sim.time_of(finished) >= sim.time_of(delivery.requested) + LOCK_MS
+            || sim.suspended_steps.borrow().range(steps).next().is_some()
+    })
 }
 
 fn is_same_broker(sim: &Sim, first: &Delivery, second: &Delivery) -> bool {
