@@ -12,6 +12,8 @@ use crate::storage::SMALLEST_SEGMENT;
 use crate::util::clock::Clock;
 
 const CHECK_MS: i64 = 301_000;
+/// The warning about a lowered limit ends within two such periods.
+const WARNING_MS: i64 = 15 * 60_000;
 const ACTIONS: usize = 40;
 const RETENTION_FLAGS: [Option<Retention>; 6] = [
     None,
@@ -99,6 +101,12 @@ impl Operator {
     }
 
     async fn restart(&mut self, flag: Option<Retention>) {
+        if flag.is_none() {
+            // During that warning, the start would take the lowered limit back.
+            for _ in 0..2 {
+                self.wait_and_audit(WARNING_MS, false).await;
+            }
+        }
         let sim = &self.sim;
         if let Some(retention) = flag {
             let value = match retention {

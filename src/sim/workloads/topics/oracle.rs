@@ -55,6 +55,27 @@ struct Topic {
     /// Those of all records, deleted or not.
     timestamps: Vec<i64>,
     trimmed_below: i64,
+    /// Trimmed records take space until their segment is deleted.
+    trimmed_bytes: usize,
+}
+
+impl Topic {
+    fn most_bytes(&self) -> usize {
+        most_bytes(&self.records) + self.trimmed_bytes
+    }
+
+    fn drop_missing(&mut self, stored: &BTreeSet<i64>) {
+        for record in self
+            .records
+            .extract_if(.., |it| !stored.contains(&it.offset))
+        {
+            if record.offset < self.trimmed_below {
+                self.trimmed_bytes += record.bytes + RECORD_OVERHEAD;
+            } else if stored.first().is_none_or(|first| record.offset < *first) {
+                self.trimmed_bytes = 0;
+            }
+        }
+    }
 }
 
 fn least_bytes(records: &[Record]) -> usize {
@@ -174,7 +195,7 @@ impl Oracle {
             }
         }
         for (topic, offsets) in self.topics.iter_mut().zip(stored) {
-            topic.records.retain(|it| offsets.contains(&it.offset));
+            topic.drop_missing(offsets);
             assert_eq!(topic.records.len(), offsets.len(), "a record has returned");
         }
         self.expect_nothing_overdue(now_ms - SLACK_MS);
@@ -191,12 +212,12 @@ impl Oracle {
     }
 
     fn most_total(&self) -> usize {
-        self.topics.iter().map(|it| most_bytes(&it.records)).sum()
+        self.topics.iter().map(Topic::most_bytes).sum()
     }
 
     /// Whether the total limit may delete from a topic.
     fn may_evict(&self, policy: Policy) -> bool {
-        let bytes = most_bytes(&self.topics[policy as usize].records);
+        let bytes = self.topics[policy as usize].most_bytes();
         let is_spared = policy == Policy::Permanent && bytes <= self.total_limit / 16;
         self.most_total() > self.total_limit && policy != Policy::Table && !is_spared
     }
