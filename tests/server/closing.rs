@@ -304,7 +304,8 @@ fn a_closing_connection_counts_until_its_output_is_delivered() {
         assert!(ping().starts_with(REFUSED), "{requests}");
         assert!(rest(&reader).len() > 10_000);
         drop(reader);
-        assert_eq!(ping(), "OK PONG\nOK\n");
+        // The broker may accept the next connection before it notices the close.
+        wait_until(|| ping() == "OK PONG\nOK\n");
     }
 }
 
