@@ -285,7 +285,7 @@ fn take(bytes: &[u8], len: Option<usize>) -> (Option<&[u8]>, &[u8]) {
 }
 
 /// A producer id with its epoch. A higher epoch fences all lower ones.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct ProducerEpoch {
     pub(crate) id: i64,
     pub(crate) epoch: i16,

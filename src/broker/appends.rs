@@ -6,7 +6,7 @@ use crate::api::{
     AppendError, ConnectionId, Now, Payload, RequestError, Run, SequencedRun, Target,
 };
 use crate::record::{PlainRecord, ProducerSequence};
-use crate::store::{NewTopic, Route, Routing, RunKeys};
+use crate::store::{NewTopic, Route, Routing, RunKeys, ensure_spare};
 
 impl Broker {
     /// See `Store::append`.
@@ -81,7 +81,20 @@ impl Broker {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Route, RequestError> {
-        let created = self.coordinator().create_for_append(topic, now);
+        let name = topic.name.clone();
+        let created = self
+            .coordinator()
+            .create_topic(topic, None, now)
+            .and_then(|_| {
+                // If the topic took the last free space, the record is refused, and leaves no topic behind.
+                ensure_spare(self.store.data_dir()).inspect_err(|_| {
+                    if let Err(error) = self.delete_topic(name.as_bytes(), now) {
+                        log::warn!(
+                            "topic={name} was created for a record that was refused: {error}"
+                        );
+                    }
+                })
+            });
         self.store.route_to_new_topic(created, target, payload, now)
     }
 }

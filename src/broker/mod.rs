@@ -3,7 +3,7 @@
 //! It gets requests and the time, and returns results. It knows neither protocols nor sockets. In
 //! each turn, the event loop (`net/server/turn.rs`) calls it in this order:
 //!
-//! 1. [`Broker::taken`], for records that have reached a consumer that sends no acknowledgements.
+//! 1. [`Broker::note_delivered`], for records that have reached a consumer that sends no acknowledgements.
 //! 2. `Broker::gate`, through which sessions execute their requests as a `Caller` (`caller/`).
 //!    Appends only fill the write buffers.
 //! 3. `Broker::flush_deferring`: the durability point, shared by all appends of the turn.
@@ -29,11 +29,13 @@ pub(crate) mod flags;
 mod invariants;
 mod limits;
 mod pacing;
+mod placeholder;
 pub(crate) mod plan;
 mod rollback;
 mod security;
 mod start;
 mod stats;
+mod topics;
 mod turn;
 mod warnings;
 
@@ -61,7 +63,7 @@ pub(crate) use crate::diagnosis::{
 };
 #[cfg(feature = "cli")]
 pub(crate) use crate::groups::{Ages, HoldsReader, StoredHolds};
-pub(crate) use crate::groups::{Attendance, ConsumeId, TopicLags};
+pub(crate) use crate::groups::{Attendance, ConsumeId, SyncProtocol, TopicLags};
 pub(crate) use crate::storage::{Decoded, Prefetch};
 #[cfg(feature = "cli")]
 pub(crate) use crate::store::BackupChannel;
@@ -158,12 +160,10 @@ impl Broker {
                 topic,
                 partitions,
                 ref configs,
-            } => self
-                .coordinator()
-                .create_requested_topic(connection, topic, partitions, configs, now),
+            } => self.create_requested_topic(connection, topic, partitions, configs, now),
             Request::Delete(topic) => {
                 self.security.check_topic_deletion()?;
-                self.coordinator().delete_topic(topic, now).map(done)
+                self.delete_topic(topic, now).map(done)
             }
             Request::Committed { group, target } => {
                 self.group_queries().committed(group, target).map(reply)
@@ -176,7 +176,7 @@ impl Broker {
             }
             _ => self.store.handle(reader, request, now),
         };
-        self.coordinator().rebalance_grown();
+        self.rebalance_grown();
         outcome
     }
 

@@ -70,30 +70,3 @@ impl Broker {
         self.store.next_recalled_file()
     }
 }
-
-#[cfg(test)]
-impl Broker {
-    pub(crate) fn force_slow_syncs(&mut self, time: Duration) {
-        self.store.force_slow_syncs(time);
-    }
-
-    pub(crate) fn defer_small_appends(&mut self) {
-        self.store.defer_small_appends();
-    }
-
-    pub(crate) fn outage(&mut self, now: Now) -> Option<String> {
-        self.store.outage(now)
-    }
-
-    pub(crate) fn set_replay_turn_bytes(&mut self, bytes: usize) {
-        self.store.set_replay_turn_bytes(bytes);
-    }
-
-    pub(crate) fn has_parked_replay(&self) -> bool {
-        self.store.has_parked_replay()
-    }
-
-    pub(crate) fn use_small_journal(&mut self, file_bytes: usize) {
-        self.store.use_small_journal(file_bytes);
-    }
-}

@@ -71,9 +71,8 @@ impl Broker {
         broker.collector().find_abandoned_groups(clock.mono());
         if broker.store.retention().has_lowered_limits() {
             for key in broker.store.partitions().keys() {
-                broker
-                    .groups
-                    .refresh_holds(&mut broker.store, key, clock.now());
+                let find = |store: &_, key| broker.groups.find_holds(store, key);
+                broker.store.refresh_holds(key, clock.now(), find);
             }
         }
         broker.store.announce_limits(clock.now());
@@ -113,7 +112,7 @@ impl Broker {
             return Ok(());
         }
         self.store.begin_close(clock.now())?;
-        self.coordinator().rebalance_grown();
+        self.rebalance_grown();
         self.coordinator().note_members(clock.now());
         if let Err(error) = self.store_rollback(clock.now()) {
             log::warn!("{error}");
@@ -141,8 +140,7 @@ impl Broker {
         {
             return Ok(self.store.describe_topic(name).ok());
         }
-        self.coordinator()
-            .create_topic(None, name, partitions, configs, now)?;
+        self.create_topic(None, name, partitions, configs, now)?;
         self.store.complete_creation(name, now);
         let created = self.store.partition_count(name).map(|_| None);
         created.ok_or_else(|| RequestError::new(ErrorCode::Storage, "the log has the reason"))

@@ -111,7 +111,7 @@ impl Broker {
             ("partitions", u64::from(store.partitions().len())),
             ("groups", small(group_count)),
         ];
-        rows.extend(store.figures());
+        rows.extend(store.metrics());
         rows.extend([
             ("ready", u64::from(is_ready)),
             ("offline_topics", small(store.unserved().len())),

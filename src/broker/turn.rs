@@ -10,7 +10,7 @@ use crate::store::{Parked, Reader, Wait};
 use crate::util::clock::{Clock, earliest};
 
 /// Deletions of committed offsets that one flush writes at most, so that the turn stays short.
-const FORGOTTEN_PER_FLUSH: usize = 1000;
+const TOMBSTONES_PER_FLUSH: usize = 1000;
 
 impl Broker {
     /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
@@ -21,25 +21,25 @@ impl Broker {
 
     /// [`Broker::flush`] that may leave bulk appends to a later one.
     pub(crate) fn flush_deferring(&mut self, deferral: Deferral, clock: &dyn Clock) {
-        self.flush_with(FORGOTTEN_PER_FLUSH, deferral, clock);
+        self.flush_with(TOMBSTONES_PER_FLUSH, deferral, clock);
     }
 
-    /// [`Broker::flush`] that writes so many forgotten commits.
+    /// [`Broker::flush`] that writes so many tombstones of commits.
     pub(super) fn flush_with(
         &mut self,
-        most_forgotten: usize,
+        tombstones_max: usize,
         deferral: Deferral,
         clock: &dyn Clock,
     ) {
         if self.store.has_grown_topics() {
-            self.coordinator().rebalance_grown();
+            self.rebalance_grown();
         }
         self.coordinator().resume_coordinators(clock);
         self.flush_rollback(clock);
         let has_shares = self.coordinator().write_shares(clock);
         self.coordinator().write_metadata(clock);
         let transactions = self.coordinator().write_transactions(clock);
-        let commits = self.coordinator().write_commits(most_forgotten, clock);
+        let commits = self.coordinator().write_commits(tombstones_max, clock);
         if self.store.has_deferred() {
             // No append may be pending when requests are authorized again.
             let deferral = if self.security.is_changed {
@@ -130,13 +130,17 @@ impl Broker {
                 Resumed::Waiting
             }
             (Wait::Tail(_) | Wait::Consume(_), Some(error)) => {
-                self.store.end_tail(reader.connection, error)
+                Resumed::Ended(self.store.end_wait(reader.connection, error))
             }
             (Wait::Tail(_), None) => self.store.resume_tail(reader, now),
-            (Wait::Consume(_), None) => self.coordinator().resume_consumer(reader, now),
+            (Wait::Consume(_), None) => {
+                let resumed = self.coordinator().resume_consumer(reader, now);
+                resumed.unwrap_or_else(|error| {
+                    Resumed::Ended(self.store.end_wait(reader.connection, error))
+                })
+            }
             (Wait::Parked(_), Some(error)) => {
-                self.store.waiters_mut().remove(reader.connection);
-                Resumed::Reply(self.store.refusal(error))
+                Resumed::Reply(self.store.end_wait(reader.connection, error))
             }
             (&Wait::Parked(parked), None) => {
                 let mut resumed = self.store.resume_parked(reader, parked, is_over, now);
@@ -173,12 +177,13 @@ impl Broker {
         {
             self.coordinator().count_dead_letters(clock.now());
         }
-        self.groups.supply_holds(&mut self.store);
+        let find = |store: &_, key| self.groups.find_holds(store, key);
+        self.store.supply_holds(find);
         self.store.upkeep(started, clock);
         if self.store.take_uptime_due(started) {
             self.store_uptime();
         }
-        self.coordinator().rebalance_grown();
+        self.rebalance_grown();
     }
 
     /// When [`Broker::flush`], [`Broker::next_ready`] or [`Broker::tick`] wants to be called at the latest, by the monotonic clock: zero for
@@ -221,7 +226,7 @@ impl Broker {
     }
 
     /// The peer's machine has taken the records of such a CONSUME below `next_offset`, which commits them.
-    pub(crate) fn taken(
+    pub(crate) fn note_delivered(
         &mut self,
         connection: ConnectionId,
         consume: ConsumeId,
@@ -232,8 +237,8 @@ impl Broker {
         let whose = (connection, consume);
         if self
             .groups
-            .taken(whose, partition, next_offset, self.store.turn())
-            || self.commits_taken(connection) != Some(consume)
+            .note_delivered(whose, partition, next_offset, self.store.turn())
+            || self.auto_committed_consume(connection) != Some(consume)
         {
             return;
         }
@@ -249,9 +254,9 @@ impl Broker {
         }
     }
 
-    /// The CONSUME of a connection whose records [`Broker::taken`] commits, without an ACK.
+    /// The CONSUME of a connection whose records [`Broker::note_delivered`] commits, without an ACK.
     #[must_use]
-    pub(crate) fn commits_taken(&self, connection: ConnectionId) -> Option<ConsumeId> {
+    pub(crate) fn auto_committed_consume(&self, connection: ConnectionId) -> Option<ConsumeId> {
         let member = self.groups.member(connection)?;
         (member.ack == AckMode::Auto).then_some(member.id)
     }
@@ -269,7 +274,7 @@ impl Broker {
         let ends = waiter.is_some_and(|waiter| {
             matches!(waiter.wait, Wait::Consume(_)) && waiter.ended.is_some()
         });
-        ends || self.groups.is_untold(connection)
+        ends || self.groups.has_new_assignment(connection)
     }
 
     /// Whether background work is creating or removing files or offsets of the topic.

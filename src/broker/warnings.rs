@@ -25,7 +25,10 @@ impl Broker {
             ("faults", self.faults.warning(now.mono)),
             ("limits", self.limits_warning()),
             ("listener_stricter", self.security.listener_warning.clone()),
-            ("offsets_damaged", self.store.damaged_offsets_warning()),
+            (
+                "offsets_damaged",
+                self.group_queries().damaged_offsets_warning(),
+            ),
             ("old_password", self.old_password_warning()),
             ("omitted_settings", self.store.omitted_settings_warning()),
             ("open_access", self.open_access_warning()),

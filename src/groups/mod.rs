@@ -1,8 +1,8 @@
 //! Consumer groups, queues and transactions. They fail and reload together, so they are one layer.
 //!
-//! A queue is a share group: one state serves TAKE and Kafka's `ShareFetch`. The code calls the
-//! group a queue. Only its state in a partition keeps Kafka's name, as in `SharePartition` and
-//! `ShareId`.
+//! A queue is a share group: one state serves TAKE and Kafka's `ShareFetch`. Identifiers here use
+//! Kafka's word, as in `Shares` and `SharePartition`. The line protocol, the metrics and the
+//! messages say "queue".
 //!
 //! | Folder | Job | May use |
 //! |---|---|---|
@@ -25,18 +25,21 @@ mod transactions;
 pub(crate) use coordinator::Coordinator;
 
 pub(crate) use coordinator::offsets_topic::as_commit;
+pub(crate) use coordinator::share::dead_letters::{DEAD_LETTER_CONFIGS, check_keeps_dead_letters};
 pub(crate) use coordinator::share::offers::{READ_BYTES, ReplayStep};
 #[cfg(feature = "cli")]
 pub(crate) use coordinator::stored_holds::HoldsReader;
 #[cfg(feature = "cli")]
 pub(crate) use coordinator::stored_holds::StoredHolds;
 pub(crate) use coordinator::suspension::Suspension;
+pub(crate) use coordinator::transactions::unused_producer;
 pub(crate) use queries::GroupQueries;
-pub(crate) use queries::lag::TopicLags;
+pub(crate) use queries::lag::{LagCounts, TopicLags};
 pub(crate) use queries::unfinished::Unfinished;
 #[cfg(feature = "cli")]
 pub(crate) use state::attendance::Ages;
 pub(crate) use state::attendance::Attendance;
+pub(crate) use state::classic::SyncProtocol;
 pub(crate) use state::classic::consumer_protocol::{CONSUMER, subscribed};
 pub(crate) use state::committed::offset_record::Place;
 pub(crate) use state::events::{LeaveReason, MemberEvent};
@@ -45,7 +48,7 @@ pub(crate) use state::share::losses::{Loss, Tally};
 pub(crate) use state::share::spans::ShareId;
 pub(crate) use state::share::{DELAYED_JOBS_MAX, DeliveryLimit, PendingTake};
 pub(crate) use state::view::MemberSession;
-pub(crate) use state::{ConsumeId, Groups, Leave, check_name};
+pub(crate) use state::{ConsumeId, Groups, Leave, Token, check_name};
 pub(crate) use transactions::Transactions;
 
 #[cfg(test)]

@@ -178,13 +178,15 @@ impl Machine {
 
     fn configure(&self, broker: &mut Broker) {
         if let Some(bytes) = self.journal_bytes {
-            broker.use_small_journal(bytes);
+            broker.store_mut().use_small_journal(bytes);
         }
         if self.sim.has_slow_disk.get() {
-            broker.force_slow_syncs(Duration::from_millis(80));
+            broker
+                .store_mut()
+                .force_slow_syncs(Duration::from_millis(80));
         }
         // A fetch of old records then takes a turn for each partition.
-        broker.set_replay_turn_bytes(1);
+        broker.store_mut().set_replay_turn_bytes(1);
     }
 
     /// Runs a turn if poll would return now, so that a lost wakeup leaves a client stuck.
@@ -302,7 +304,7 @@ impl Machine {
         while let Some(outage) = self
             .server
             .as_mut()
-            .and_then(|server| server.broker.outage(sim.now()))
+            .and_then(|server| server.broker.store_mut().outage(sim.now()))
         {
             assert!(
                 sim.time() < deadline,
@@ -358,7 +360,7 @@ fn run_turn(sim: &Sim, server: &mut Server<ServerEnd>, now: Now) {
         }
         server.resume_turn();
     }
-    if server.broker.has_parked_replay() {
+    if server.broker.store().has_parked_replay() {
         sim.sometimes(PARKED_REPLAY, true);
     }
     let has_sent = writes() > before && sim.up.get();

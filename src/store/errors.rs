@@ -246,7 +246,7 @@ pub(super) fn no_partition(topic: &str) -> RequestError {
 }
 
 /// A batch came encoded for a topic that stores its records one by one, and so has no place for what is named.
-pub(crate) fn holds_no(topic: &str, layout: Layout, what: &str) -> RequestError {
+pub(super) fn holds_no(topic: &str, layout: Layout, what: &str) -> RequestError {
     RequestError::new(
         ErrorCode::InvalidRecord,
         format!(

@@ -21,7 +21,7 @@
 //! | `append(route, first, more, keys, now)` | Appends a payload, and the plain records that follow it. An error says how many came before the refused one. |
 //! | `append_sequenced(target, route, payload, start, now)` | Appends those records of an idempotent producer that are not stored yet. |
 //! | `append_transactional(route, producer, first, more, now, join)` | As `append`, but an error refuses the whole run. Before it appends, it calls `join(store)`, which must call `transactions.add_log(store, id, route.key, now)`, and then `transactions.note_write(id, now)`. |
-//! | `append_dead_letter(target, payload, now)` | Ignores `max.message.bytes`, and calls `counted` itself. The job is finished only if, after `sync_partition`, the log is durable beyond the copy. |
+//! | `append_dead_letter(target, payload, now)` | Ignores `max.message.bytes`, and calls `counted` itself. The job is finished only if `sync_dead_letter(run, now)` then returns true. |
 //!
 //! # The end of a transaction
 //!
@@ -30,10 +30,10 @@
 //!
 //! | Operation | Contract |
 //! |---|---|
-//! | `store_transactional(keys, clock)` | Stores the transaction's records in its partitions. It returns no error, because a record that fails here was never acknowledged. |
+//! | `store_transactional(keys, was_disk_full, clock)` | Stores the transaction's records in its partitions. It returns no error, because a record that fails here was never acknowledged. |
 //! | `append_state`, `store_state` | Store its decision, which is the commit point. |
-//! | `append_marker(key, producer, outcome, now)` | Ends it in a partition that `lacks_marker`. Only here, `producer` has the decision's `marker_epoch`. |
-//! | `lacks_marker`, `has_unsynced_transaction` | After the flush, the transaction is complete if both are false for all its partitions. Otherwise, continue in a later turn. |
+//! | `append_marker(key, producer, marker_epoch, outcome, now)` | Ends it in one partition, unless it has ended there. |
+//! | `check_marker(key, producer)` | After the flush, the transaction is complete if this succeeds for all its partitions. Otherwise, continue in a later turn. |
 //!
 //! # The state of groups and transactions
 //!
@@ -42,11 +42,11 @@
 //!
 //! | Operation | Contract |
 //! |---|---|
-//! | `append_state(log, key, value, now)` | The flush stores it, unless there is a state error afterwards. Returns the offset after it. |
+//! | `append_state(log, key, value, headers, now)` | The flush stores it, unless there is a state error afterwards. Returns the offset after it. |
 //! | `store_state(log, clock)` | Writes it now, and syncs it unless the fsync policy is `never`. |
-//! | `sync_state(log, end_offset, now)` | Makes it durable now, whatever the policy. |
-//! | `replay_state(log, apply)` | Passes every record to `apply`, oldest first, and skips damage. |
-//! | `retry_state(logs, now)` | Clears the state error if those logs can be synced again. A reload must follow. |
+//! | `sync_state(log, end_offset, now)` | Makes it durable now, whatever the policy. [`StateLog::END`] means all of it. |
+//! | `replay_state(log, apply)` | Passes every record to `apply`, oldest first. It skips damage, and returns where that was. |
+//! | `retry_state(logs, is_ending, now, clock)` | Clears the state error if those logs can be synced again. A reload must follow. |
 //!
 //! # Reads
 //!
@@ -61,7 +61,7 @@
 //! | `read_for_queue`, `select_for_queue` | Jobs, decoded or as stored. Call `prefetch_for_queue` first, and `count_delivered` for those that are chosen. Skip records that are `Lost`. |
 //! | `resolve`, `find_group_start`, `readable_log` | From `latest` or a time to an offset; a log's current bounds. |
 //! | `browse`, `read_range` | Bounded reads for searches. `operations/browse.rs` has the other lookups of the page. |
-//! | `sample`, `batch_origin`, `log_ages` | The broker's own looks, which count neither as traffic nor as errors. |
+//! | `sample`, `read_dead_letters`, `batch_origin`, `log_ages` | The broker's own reads, which count neither as traffic nor as errors. |
 //!
 //! # Waits
 //!
@@ -75,12 +75,14 @@
 //!
 //! # Topics
 //!
+//! `broker/topics.rs` puts the steps of the store and the groups in order.
+//!
 //! | Operation | Contract |
 //! |---|---|
-//! | `plan_topic`, then `create_topic` | In between, the groups must durably forget an earlier topic with that name. |
+//! | `plan_topic` or `plan_default_topic`, then `create_topic` | In between, the groups must durably forget an earlier topic with that name. |
 //! | `mark_deleted`, then `remove_topic` | The first makes the deletion durable. In between, the groups end their readers. |
 //! | `alter_topic`, `add_partitions`, `set_defaults` | Change the settings or the partitions. `broker/plan` has checked what that loses. |
-//! | `set_holds`, `supply_holds` | Say what groups and queues still need, before a preview or retention. |
+//! | `supply_holds(find)`, `refresh_holds(key, now, find)` | Before retention or a preview, `find` says what groups and queues still need: pass `Groups::find_holds`. |
 //!
 //! # Inside
 //!
@@ -152,7 +154,7 @@ pub(crate) use new_topic::NewTopic;
 pub(crate) use operations::browse::{LookupTrace, contents};
 pub(crate) use operations::consumers::ConsumerRead;
 pub(crate) use operations::queues::QueueReadError;
-pub(crate) use operations::samples::SampleError;
+pub(crate) use operations::samples::LetterRead;
 pub(crate) use read::batch_fetch::{FetchOptions, PartitionFetch};
 pub(crate) use read::batches::{PartitionData, Room, SlotResults};
 pub(crate) use read::jumps::Jump;
@@ -165,6 +167,7 @@ pub use settings::Settings;
 pub(crate) use start::{Claim, KEEPS_ALL};
 pub(crate) use state_topics::{STATE_CONFIGS, is_always_compacted};
 pub(crate) use stored_settings::Purpose;
+pub(crate) use time::LongAbsence;
 #[cfg(test)]
 pub(crate) use topics::creations::SLICE_PARTITIONS;
 #[cfg(test)]

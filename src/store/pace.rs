@@ -18,7 +18,8 @@ pub(crate) const QUEUED_MS_MAX: i64 = 120_000;
 const OVERLAP_MS: i64 = 50;
 /// A series is judged after so many writes, or after fewer that took long.
 const SERIES_WRITES: u32 = 200;
-const SLOW_SERIES: (u32, Duration) = (10, Duration::from_secs(5));
+const SLOW_SERIES_WRITES: u32 = 10;
+const SLOW_SERIES_TIME: Duration = Duration::from_secs(5);
 
 /// Consecutive writes of one record each.
 #[derive(Debug, Clone, Copy, Default)]
@@ -79,7 +80,9 @@ impl Pace {
         }
         self.writes += 1;
         let time = now.mono.saturating_sub(self.start);
-        if self.writes < SERIES_WRITES && (self.writes < SLOW_SERIES.0 || time < SLOW_SERIES.1) {
+        if self.writes < SERIES_WRITES
+            && (self.writes < SLOW_SERIES_WRITES || time < SLOW_SERIES_TIME)
+        {
             return None;
         }
         let writes = std::mem::take(&mut self.writes);

@@ -93,7 +93,7 @@ impl Store {
     }
 
     /// Replaces the broker's defaults without a check.
-    pub(crate) fn force_defaults(&mut self, defaults: Overrides) {
+    pub(super) fn force_defaults(&mut self, defaults: Overrides) {
         self.logs.defaults = defaults;
     }
 
@@ -101,11 +101,11 @@ impl Store {
         self.counters.fsyncs
     }
 
-    pub(crate) fn is_cleaning(&self) -> bool {
+    pub(super) fn is_cleaning(&self) -> bool {
         self.upkeep.cleaner.is_running()
     }
 
-    pub(crate) fn cleaner_runs(&self) -> u64 {
+    pub(super) fn cleaner_runs(&self) -> u64 {
         self.upkeep.cleaner.metrics.runs
     }
 
@@ -114,7 +114,7 @@ impl Store {
         self.upkeep.cleaner.slice(logs, waiters, clock);
     }
 
-    pub(crate) fn is_paused_for_backup(&self) -> bool {
+    pub(super) fn is_paused_for_backup(&self) -> bool {
         self.upkeep.backup.paused_until().is_some()
     }
 
@@ -122,11 +122,11 @@ impl Store {
         self.upkeep.scrub.due
     }
 
-    pub(crate) fn rest_deletions(&mut self, until: Duration) {
+    pub(super) fn rest_deletions(&mut self, until: Duration) {
         self.logs.removals.files.rest(until);
     }
 
-    pub(crate) fn set_deleted_files_max(&mut self, count: usize) {
+    pub(super) fn set_deleted_files_max(&mut self, count: usize) {
         self.logs.removals.files.files_max = count;
     }
 }

@@ -58,17 +58,17 @@ impl Store {
 
     pub(crate) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
         let resumed = self.readers.resume_tail(&mut self.logs, reader, now);
-        resumed.unwrap_or_else(|error| self.end_tail(reader.connection, error))
+        resumed.unwrap_or_else(|error| Resumed::Ended(self.end_wait(reader.connection, error)))
     }
 
-    /// Ends a TAIL or CONSUME with an error.
-    pub(crate) fn end_tail(&mut self, connection: ConnectionId, error: RequestError) -> Resumed {
+    /// Ends a parked request, a TAIL or a CONSUME with an error, and returns its response.
+    pub(crate) fn end_wait(&mut self, connection: ConnectionId, error: RequestError) -> Response {
         self.readers.waiters.remove(connection);
-        Resumed::Ended(self.refusal(error))
+        self.refusal(error)
     }
 
     /// Counts an error, and returns its response.
-    pub(crate) fn refusal(&mut self, error: RequestError) -> Response {
+    fn refusal(&mut self, error: RequestError) -> Response {
         self.counters.errors += 1;
         Response::Error(error)
     }

@@ -10,14 +10,20 @@ const SLOW_SYNC: Duration = Duration::from_millis(50);
 const BLOCKED_MIN: Duration = Duration::from_secs(5);
 const WINDOW: Duration = Duration::from_mins(2);
 
+/// A recent turn, and how long slow syncs blocked it.
+#[derive(Debug, Clone, Copy)]
+struct Stall {
+    start: Duration,
+    blocked: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct SlowSyncs {
     /// The total of the slow syncs that ended in this turn.
     in_turn: Duration,
     /// The duration of the last sync, slow or not.
     pub(super) last: Duration,
-    /// The start of each recent turn with slow syncs, and how long they blocked it.
-    stalls: VecDeque<(Duration, Duration)>,
+    stalls: VecDeque<Stall>,
 }
 
 impl SlowSyncs {
@@ -42,20 +48,20 @@ impl SlowSyncs {
         let blocked = std::mem::take(&mut self.in_turn).min(turn);
         if blocked >= SLOW_SYNC {
             self.stalls.drain(..self.expired(start));
-            self.stalls.push_back((start, blocked));
+            self.stalls.push_back(Stall { start, blocked });
         }
     }
 
     fn expired(&self, now: Duration) -> usize {
         self.stalls
-            .partition_point(|&(start, _)| start + WINDOW <= now)
+            .partition_point(|stall| stall.start + WINDOW <= now)
     }
 
     pub(super) fn warning(&self, now: Duration) -> Option<String> {
         let recent = self
             .stalls
             .range(self.expired(now)..)
-            .map(|&(_, blocked)| blocked);
+            .map(|stall| stall.blocked);
         let total: Duration = recent.clone().sum();
         let longest = recent.max().filter(|_| total >= BLOCKED_MIN)?;
         Some(format!(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Store;
 use super::slow_disk::SlowSyncs;
-use crate::api::{Histogram, PartitionKey, Traffic};
+use crate::api::{Histogram, Traffic};
 use crate::configs::is_internal;
 
 /// Sums start at 0 with the process.
@@ -61,10 +61,6 @@ impl Store {
         self.upkeep.retention.deleted.segments
     }
 
-    pub(crate) fn has_compaction_failed(&self, key: PartitionKey) -> bool {
-        self.upkeep.cleaner.has_failed(key)
-    }
-
     /// When the background check last completed.
     pub(crate) fn last_check_ms(&self) -> u64 {
         self.upkeep.scrub.completed_ms()
@@ -88,7 +84,7 @@ impl Store {
         traffic
     }
 
-    pub(crate) fn figures(&self) -> Vec<(&'static str, u64)> {
+    pub(crate) fn metrics(&self) -> Vec<(&'static str, u64)> {
         let (logs, counters, cleaner) = (&self.logs, &self.counters, &self.upkeep.cleaner);
         let (rounds, deleted) = (&cleaner.metrics, self.upkeep.retention.deleted);
         let read_only = logs.partitions.iter().filter(|it| it.log.is_read_only());

@@ -14,6 +14,14 @@ const STORE_INTERVAL_MAX: Duration = Duration::from_hours(1);
 /// Shorter absences are common on a busy machine.
 const LOGGED_ABSENCE_MIN: Duration = Duration::from_secs(5);
 
+/// A time in which the broker was paused or the machine was suspended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LongAbsence {
+    pub(crate) length: Duration,
+    /// By the monotonic clock.
+    pub(crate) end: Duration,
+}
+
 #[derive(Debug)]
 pub(super) struct Timekeeping {
     /// Both clocks at the start.
@@ -23,8 +31,7 @@ pub(super) struct Timekeeping {
     /// The monotonic clock plus all absences, at the start.
     origin: Duration,
     store_due: Duration,
-    /// The length and the end of the last long absence.
-    last_absence: Option<(Duration, Duration)>,
+    last_absence: Option<LongAbsence>,
 }
 
 impl Timekeeping {
@@ -63,8 +70,7 @@ impl Store {
         self.time.started
     }
 
-    /// The length and the end of the last long absence.
-    pub(crate) fn last_absence(&self) -> Option<(Duration, Duration)> {
+    pub(crate) fn last_absence(&self) -> Option<LongAbsence> {
         self.time.last_absence
     }
 
@@ -118,7 +124,10 @@ impl Store {
         ] {
             // Before the first turn, it is the recovery that took long.
             if time >= LOGGED_ABSENCE_MIN && self.turn > 0 {
-                self.time.last_absence = Some((time, now.mono));
+                self.time.last_absence = Some(LongAbsence {
+                    length: time,
+                    end: now.mono,
+                });
                 log::warn!(
                     "{cause} for {} s; that time does not count against the timeouts of clients",
                     time.as_secs()

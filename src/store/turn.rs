@@ -91,7 +91,7 @@ impl Store {
         self.write_unflushed();
     }
 
-    /// Whether bulk appends are undecided. Their requests must not be polled then, and background work must wait.
+    /// Whether bulk appends are pending. Their requests must not be polled then, and background work must wait.
     #[inline]
     pub(crate) fn has_deferred(&self) -> bool {
         !self.logs.durability.deferred.keys.is_empty()

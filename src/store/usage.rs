@@ -188,24 +188,32 @@ fn insert(all: &mut Vec<Rc<Client>>, client: Client) -> usize {
     all.len() - 1
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Growth {
+    pub(crate) at: Duration,
+    pub(crate) partitions_before: u32,
+}
+
 /// What a topic remembers, in memory only.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) writers: Clients,
     pub(crate) readers: Clients,
-    /// When it last got more partitions although it had records, and how many it had before.
-    pub(crate) grown: Option<(Duration, u32)>,
+    /// The last time that it got more partitions although it had records.
+    pub(crate) grown: Option<Growth>,
     /// When it was created, if a topic of its name had been deleted.
     pub(crate) recreated: Option<Duration>,
-    /// When a short answer last sampled its records, and whether it had a finding then.
-    pub(crate) sampled: Cell<(Option<Duration>, bool)>,
+    /// When a short diagnosis last sampled its records.
+    pub(crate) sampled_at: Cell<Option<Duration>>,
+    /// Whether that sample had a finding.
+    pub(crate) has_finding: Cell<bool>,
 }
 
 impl Usage {
     /// The lowest is sampled first: a topic with a finding, so that the finding stays, and then
     /// those with new records, in turn.
-    pub(crate) fn sample_priority(&self) -> (bool, bool, Option<Duration>) {
-        let (at, has_finding) = self.sampled.get();
+    pub(crate) fn sample_priority(&self) -> impl Ord + Copy + use<> {
+        let (at, has_finding) = (self.sampled_at.get(), self.has_finding.get());
         let last_write = self.writers.list().iter().map(|it| it.seen.get()).max();
         (!has_finding, last_write < at || last_write.is_none(), at)
     }

@@ -14,7 +14,7 @@ const AUTHORIZATIONS: &[&str] = &[
 ];
 
 /// What producers and consumers do all day.
-const ORDINARY: &str = "append_many append_sequenced append_encoded create_for_append create_aside \
+const ORDINARY: &str = "append_many append_sequenced append_encoded create_for_append create_automatically \
     acknowledge_receipts share_acknowledge add_txn_partition add_txn_group check_txn_commit \
     stage_offset end_txn append_in_transaction commit_in_transaction";
 

@@ -270,9 +270,7 @@ impl Caller<'_> {
     ) -> Option<OldestSegment> {
         let now = self.now();
         let broker = self.authorize(Describe, Topic(target.topic)).ok()?;
-        broker
-            .groups
-            .refresh_holds_of(&mut broker.store, target, now);
+        broker.refresh_holds_of(target, now);
         let own = broker.store.oldest_segment(target, now);
         let both = other.into_iter().chain(own);
         both.min_by_key(|segment| segment.since_ms)

@@ -12,7 +12,7 @@ use crate::api::{ErrorCode, RequestError, Target, counted, invalid_request, quot
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic};
 use crate::auth::shell_word;
-use crate::broker::plan::Refusal;
+use crate::broker::plan::PlanRefusal;
 use crate::broker::{Broker, Prefetch};
 use crate::groups::{READ_BYTES, ReplayStep, ShareId, check_name};
 use crate::store::PREFETCH_POLL;
@@ -38,7 +38,7 @@ impl Caller<'_> {
 
     fn select_partitions(&self, queue: &str) -> Result<Vec<Selected>, RequestError> {
         let broker = self.view(Describe, Group(queue.as_bytes()))?;
-        broker.store.check_commits()?;
+        broker.group_queries().check_commits()?;
         let shares = &broker.groups.shares();
         let selected = shares.ids_of(queue).into_iter().filter_map(|id| {
             let source = shares.get(id).filter(|it| self.sees_topic(&it.topic))?;
@@ -198,7 +198,7 @@ impl Caller<'_> {
                     "the kept jobs in {}/{partition} are not those that the preview showed, so nothing was changed; preview it again",
                     quoted(topic.as_bytes())
                 );
-                RequestError::from(Refusal::new(Guard::PlanChanged, message))
+                RequestError::from(PlanRefusal::new(Guard::PlanChanged, message))
             })
         };
         shown.iter().map(limit).collect()
@@ -225,7 +225,7 @@ impl Caller<'_> {
         })
     }
 
-    /// As [`Broker::find_originals`]. The result is empty while the session waits for the disk.
+    /// As `Coordinator::find_originals`. The result is empty while the session waits for the disk.
     pub(crate) fn find_originals(
         &mut self,
         queue: &str,

@@ -80,7 +80,7 @@ impl Caller<'_> {
         const REASON: &str = "a fault rule evicted it";
         let now = self.now().mono;
         let broker = self.authorize(Read, Group(group.as_bytes()))?;
-        broker.store.check_members()?;
+        broker.group_queries().check_members()?;
         broker.groups.evict_member(group, member, REASON, now);
         Ok(())
     }

@@ -17,7 +17,7 @@ use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::auth::{Operation, Principal};
 use crate::broker::{Activity, Broker, Ticket, TopicLags};
 use crate::configs::{Setting, Source};
-use crate::groups::{Attendance, Coordinator, Place, check_name};
+use crate::groups::{Attendance, Coordinator, LagCounts, Place, SyncProtocol, check_name};
 use crate::util::hash::hash;
 use crate::util::ordered::CollectTree;
 
@@ -34,7 +34,7 @@ impl Caller<'_> {
     ) -> Result<Coordinator<'_>, RequestError> {
         self.observe(group.as_bytes(), activity, []);
         let broker = self.authorize(Read, Group(group.as_bytes()))?;
-        broker.store.check_members()?;
+        broker.group_queries().check_members()?;
         Ok(broker.coordinator())
     }
 
@@ -50,9 +50,10 @@ impl Caller<'_> {
         if viewer.is_some() && self.all_groups().heartbeat().has_members(join.group) {
             hidden = self.hidden_topics();
         }
+        let absence = self.general().store.last_absence();
         let joined = self
             .coordinator(join.group)?
-            .join_group(connection, join, &hidden, viewer, now);
+            .join_group(connection, join, &hidden, viewer, absence, now);
         if let Some(Err(refusal)) = &joined
             && matches!(refusal.fault, GroupFault::UnknownMember)
         {
@@ -66,7 +67,7 @@ impl Caller<'_> {
     pub(crate) fn sync_group(
         &mut self,
         membership: &Membership<'_>,
-        protocol: (Option<&str>, Option<&str>),
+        protocol: SyncProtocol<'_>,
         assignments: &[(&str, &[u8])],
     ) -> Result<Option<MemberAnswer>, RequestError> {
         let now = self.now();
@@ -260,14 +261,14 @@ impl Caller<'_> {
         Ok(())
     }
 
-    pub(crate) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
+    pub(crate) fn lag_counts(&self, groups_max: usize) -> LagCounts {
         self.general().group_queries().lag_counts(groups_max)
     }
 
     /// Deletes a group without members; [`Self::sync_deletions`] must follow.
     pub(crate) fn delete_group(&mut self, group: &str) -> Result<(), RequestError> {
         let broker = self.authorize_change(Delete, Group(group.as_bytes()))?;
-        broker.store.check_commits()?;
+        broker.group_queries().check_commits()?;
         broker.group_queries().check_group(group)?;
         broker.coordinator().queue_group_deletion(group.as_bytes());
         Ok(())
@@ -514,7 +515,7 @@ impl Caller<'_> {
         epoch: i32,
     ) -> Result<(), RequestError> {
         let broker = self.view(Describe, Group(group.as_bytes()))?;
-        broker.store.check_commits()?;
+        broker.group_queries().check_commits()?;
         let membership = Membership {
             group,
             member: member.unwrap_or_default(),
@@ -536,7 +537,7 @@ impl Caller<'_> {
         group: &str,
     ) -> Result<Vec<Setting>, RequestError> {
         let broker = self.view(operation, Group(group.as_bytes()))?;
-        broker.store.check_commits()?;
+        broker.group_queries().check_commits()?;
         check_name(group.as_bytes())?;
         Ok(broker.groups.configs().settings(group))
     }

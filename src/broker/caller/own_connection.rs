@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Identity;
 use crate::api::{ConnectionId, FetchPart, MemberAnswer, Now, RequestError};
 use crate::broker::Broker;
+use crate::groups::Token;
 use crate::record::TxnOutcome;
 use crate::store::Wait;
 
@@ -106,7 +107,10 @@ impl OwnConnection<'_> {
     /// Sets the token of the connection's next CONSUME, which replaces a member of the same user
     /// with the same token.
     pub(crate) fn set_token(self, token: Option<u64>) {
-        let token = token.map(|it| (self.identity.principal.name().into(), it));
+        let token = token.map(|number| Token {
+            user: self.identity.principal.name().into(),
+            number,
+        });
         self.broker.groups.set_token(self.id, token);
     }
 

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use super::Caller;
-use crate::api::{FetchPart, Now, PartitionKey, SmallList};
+use crate::api::{FetchPart, Now, SmallList};
 use crate::auth::Operation::Read;
 use crate::auth::Resource::Topic;
 use crate::broker::{Broker, FetchOptions, Resumed, SlotResults};
-use crate::store::Reader;
+use crate::store::{Position, Reader};
 
 /// Changes to the slots of a fetch session. `None` removes a slot's partition.
 pub(super) type FetchChanges = SmallList<(usize, Option<FetchPart>)>;
@@ -73,7 +73,7 @@ impl<'a> OwnRead<'a> {
     }
 
     /// See `Store::tail_position`.
-    pub(crate) fn tail_position(self) -> Option<(PartitionKey, u32, i64)> {
+    pub(crate) fn tail_position(self) -> Option<Position> {
         self.broker.store.tail_position(self.reader)
     }
 

@@ -117,7 +117,8 @@ impl Caller<'_> {
         let (key, _) = broker.store.logs().find_partition(target)?;
         let is_loaded = broker.store.preload_sealed(key, budget);
         if is_loaded {
-            broker.groups.refresh_holds(&mut broker.store, key, now);
+            let find = |store: &_, key| broker.groups.find_holds(store, key);
+            broker.store.refresh_holds(key, now, find);
         }
         Ok(is_loaded)
     }

@@ -42,7 +42,7 @@ impl Caller<'_> {
             AlterConfigs
         };
         let broker = self.view(needed, group)?;
-        broker.store.check_commits()?;
+        broker.group_queries().check_commits()?;
         check_name(name)?;
         let summary = broker.groups.group_summary(name);
         if summary.kind != GroupKind::Share && summary.state != GroupState::Dead {

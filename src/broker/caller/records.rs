@@ -13,6 +13,7 @@ use crate::api::{
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
 use crate::broker::{Broker, FetchOptions, ProduceOptions, RecordCheck, RunKeys, SlotResults};
+use crate::groups::unused_producer;
 use crate::record::{PlainRecord, ProducerSequence, StoredRecord};
 use crate::storage::{Decoded, Prefetch};
 use crate::store::{LookupTrace, PREFETCH_POLL};
@@ -66,11 +67,7 @@ impl Caller<'_> {
                     .store
                     .check_appends(now)
                     .and_then(|()| broker.store.check_automatic_creation(target, payload, now))
-                    .and_then(|()| {
-                        broker
-                            .coordinator()
-                            .create_automatically(target.topic, &[], now)
-                    })
+                    .and_then(|()| broker.create_automatically(target.topic, &[], now))
                     .is_ok()
             })
     }
@@ -138,7 +135,8 @@ impl Caller<'_> {
     }
 
     pub(crate) fn new_producer_id(&self) -> Result<i64, RequestError> {
-        self.view(IdempotentWrite, Cluster)?.store.new_producer_id()
+        self.check(IdempotentWrite, Cluster)?;
+        Ok(unused_producer()?.id)
     }
 
     pub(crate) fn largest_timestamp(
@@ -313,9 +311,7 @@ impl Caller<'_> {
         let now = self.now();
         let broker = self.authorize(Describe, Topic(target.topic))?;
         if base.is_none() {
-            broker
-                .groups
-                .refresh_holds_of(&mut broker.store, target, now);
+            broker.refresh_holds_of(target, now);
         }
         broker.store.segment_after(target, base)
     }
@@ -326,9 +322,7 @@ impl Caller<'_> {
     ) -> Result<Option<RetentionOutlook>, RequestError> {
         let now = self.now();
         let broker = self.authorize(Describe, Topic(target.topic))?;
-        broker
-            .groups
-            .refresh_holds_of(&mut broker.store, target, now);
+        broker.refresh_holds_of(target, now);
         broker.store.retention_outlook(target)
     }
 

@@ -165,9 +165,9 @@ impl Caller<'_> {
         }
     }
 
-    /// See [`Broker::commits_taken`].
-    pub(crate) fn commits_taken(&self) -> Option<ConsumeId> {
-        self.general().commits_taken(self.connection())
+    /// See [`Broker::auto_committed_consume`].
+    pub(crate) fn auto_committed_consume(&self) -> Option<ConsumeId> {
+        self.general().auto_committed_consume(self.connection())
     }
 
     pub(crate) fn verdict(&self, run: &Run) -> &Verdict {

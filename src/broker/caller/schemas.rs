@@ -103,9 +103,7 @@ impl Caller<'_> {
         let Some(Partition { log, unflushed, .. }) = self.schema_partition()? else {
             let broker = self.authorize_change(operation, resource)?;
             broker.store.look_at_owner(now)?;
-            broker
-                .coordinator()
-                .create_topic(None, TARGET.topic, Some(1), &STATE_CONFIGS, now)?;
+            broker.create_topic(None, TARGET.topic, Some(1), &STATE_CONFIGS, now)?;
             return Ok(None);
         };
         let (_, topic) = self.general().store.logs().find_topic(TARGET.topic)?;

@@ -265,10 +265,8 @@ impl Caller<'_> {
                 && let Some(topic) = self.all_topics().named(topic)
             {
                 let has_finding = found.iter().any(|it| it.rank < Rank::Pattern);
-                topic
-                    .usage
-                    .sampled
-                    .set((Some(self.now().mono), has_finding));
+                topic.usage.sampled_at.set(Some(self.now().mono));
+                topic.usage.has_finding.set(has_finding);
             }
             survey.of_topics.extend(found);
             if is_named {

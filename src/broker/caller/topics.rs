@@ -124,9 +124,7 @@ impl Caller<'_> {
         let broker = self.view(Create, Topic(topic))?;
         match self.redefinition_refusal(topic, partitions) {
             Some(error) => Err(error),
-            None => broker
-                .group_queries()
-                .check_requested_topic(topic, partitions, configs),
+            None => broker.check_requested_topic(topic, partitions, configs),
         }
     }
 
@@ -187,14 +185,13 @@ impl Caller<'_> {
         store.check_omissions(topic, configs, omitted)
     }
 
-    pub(crate) fn create_aside(
+    pub(crate) fn create_automatically(
         &mut self,
         topic: &[u8],
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
         let now = self.now();
         self.authorize_change(Create, Topic(topic))?
-            .coordinator()
             .create_automatically(topic, configs, now)
     }
 

@@ -1,6 +1,6 @@
 //! Plans the changes that can lose or repeat records. Each rule about them lives here, once.
 //!
-//! A plan is data: what goes, which readers have not finished it, and its [`Refusal`], if it has
+//! A plan is data: what goes, which readers have not finished it, and its [`PlanRefusal`], if it has
 //! one. Commands and protocols only parse a change, show its plan, and apply it in a [`Mode`]. A
 //! preview is the same plan, unapplied.
 //!
@@ -39,12 +39,12 @@ pub(crate) struct Mode {
 
 impl Mode {
     /// The refusal that holds in this mode. A preview shows it as a part of its plan.
-    pub(crate) fn refusal(self, refusal: Option<Refusal>) -> Option<Refusal> {
+    pub(crate) fn refusal(self, refusal: Option<PlanRefusal>) -> Option<PlanRefusal> {
         refusal.filter(|it| !(self.is_forced && it.guard.yields_to_force()))
     }
 
     /// Whether to apply a plan that has this refusal: false for a preview.
-    pub(crate) fn applies(self, refusal: Option<&Refusal>) -> Result<bool, RequestError> {
+    pub(crate) fn applies(self, refusal: Option<&PlanRefusal>) -> Result<bool, RequestError> {
         match self.refusal(refusal.cloned()) {
             Some(refusal) if !self.is_preview => Err(refusal.into()),
             _ => Ok(!self.is_preview),
@@ -54,13 +54,13 @@ impl Mode {
 
 /// Why a plan is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct PlanRefusal {
     pub(crate) guard: Guard,
     /// One line that suits every interface.
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl PlanRefusal {
     pub(crate) fn new(guard: Guard, message: impl Into<String>) -> Self {
         Self {
             guard,
@@ -78,8 +78,8 @@ impl Refusal {
     }
 }
 
-impl From<Refusal> for RequestError {
-    fn from(refusal: Refusal) -> Self {
+impl From<PlanRefusal> for RequestError {
+    fn from(refusal: PlanRefusal) -> Self {
         Self::new(Code::Refused(refusal.guard), refusal.message)
     }
 }
@@ -118,5 +118,5 @@ pub(crate) fn check_time(
         time.unwrap_or_else(|| time_ms.to_string()),
         String::from_utf8_lossy(topic)
     );
-    Err(Refusal::new(Guard::FutureTime, message).into())
+    Err(PlanRefusal::new(Guard::FutureTime, message).into())
 }

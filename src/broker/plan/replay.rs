@@ -4,7 +4,7 @@
 //! The letters may not fit into memory, so the plan is made one read at a time. A preview makes the
 //! same decisions, and stores nothing.
 
-use super::Refusal;
+use super::PlanRefusal;
 use crate::api::kept::{KeptAction, ReplayRequest, WriteBack};
 use crate::api::plan::Guard;
 use crate::api::replay::{Letter, PartitionState, RefusedLetters, Replay, Route, Stop};
@@ -209,7 +209,7 @@ impl ReplayPlan {
             self.skip_command(refused.partition, offsets.end),
             self.force_command()
         );
-        Refusal::new(Guard::RepeatsRecords, message).into()
+        PlanRefusal::new(Guard::RepeatsRecords, message).into()
     }
 
     fn skip_command(&self, partition: u32, offset: i64) -> String {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::{Mode, Refusal, check_time};
+use super::{Mode, PlanRefusal, check_time};
 use crate::api::plan::Guard;
 use crate::api::reset::{Destination, Move, ResetRequest, Scope};
 use crate::api::share::REPLAY_GROUP_SUFFIX;
@@ -50,7 +50,7 @@ pub(crate) struct ResetPlan {
     /// Whether members may read one of the topics.
     pub(crate) is_in_use: bool,
     /// The refusal that holds in the plan's mode.
-    pub(crate) refusal: Option<Refusal>,
+    pub(crate) refusal: Option<PlanRefusal>,
 }
 
 impl ResetPlan {
@@ -271,7 +271,7 @@ impl ResetPlan {
         })
     }
 
-    fn check_members(&mut self, caller: &Caller<'_>) -> Result<Option<Refusal>, RequestError> {
+    fn check_members(&mut self, caller: &Caller<'_>) -> Result<Option<PlanRefusal>, RequestError> {
         let summary = caller.group_summary(&self.group)?;
         let read = caller.first_topic_in_use(&self.group, &self.topics)?;
         (self.members, self.is_in_use) = (summary.members, read.is_some());
@@ -281,20 +281,20 @@ impl ResetPlan {
                 let workers = counted(summary.members, "worker");
                 let message =
                     format!("queue {group} has {workers}; stop them before changing its offsets");
-                return Refusal::new(Guard::QueueActive, message);
+                return PlanRefusal::new(Guard::QueueActive, message);
             }
             let message = format!(
                 "group {group} has {}, and consumes {topic}: stop the group's consumers, whose next commit would overwrite the new offsets. \
                  A killed consumer stays in the group until its session times out",
                 counted(summary.members, "member")
             );
-            Refusal::new(Guard::GroupActive, message)
+            PlanRefusal::new(Guard::GroupActive, message)
         }))
     }
 
     /// A replay moves a queue's offset back past any number of finished jobs, which a user who asks
     /// to skip some does not expect to run again.
-    fn check_skips(&self) -> Option<Refusal> {
+    fn check_skips(&self) -> Option<PlanRefusal> {
         let repeats = |step: &&Move| self.is_skip && step.repeated_jobs > 0;
         let step = self.moves.iter().find(repeats)?;
         let message = format!(
@@ -305,7 +305,7 @@ impl ResetPlan {
             step.topic,
             step.partition
         );
-        Some(Refusal::new(Guard::RepeatsJobs, message))
+        Some(PlanRefusal::new(Guard::RepeatsJobs, message))
     }
 
     fn commit(&mut self, caller: &mut Caller<'_>, budget: Budget) -> Result<(), RequestError> {

@@ -21,8 +21,7 @@ impl Rig {
 
 #[test]
 fn every_way_in_and_out_is_counted_for_its_partition() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "t", 2);
     for target in ["t/0", "t/1", "t/1", "t/1"] {
         rig.put(target, "value");
     }

@@ -16,15 +16,10 @@ use crate::util::work::Budget;
 
 const WEEK: &str = "604800000";
 
-fn as_alice<T>(rig: &mut Rig, operation: impl FnOnce(&mut Caller<'_>) -> T) -> T {
-    let (mut identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
-    operation(&mut rig.broker.gate(now).caller(&mut identity))
-}
-
 /// Runs a change in the smallest slices, and returns its plan.
 fn finish(rig: &mut Rig, mut change: TopicChange) -> Result<Value, Code> {
     for _ in 0..1000 {
-        let progress = as_alice(rig, |caller| change.advance(caller, Budget::new(0)));
+        let progress = rig.call(ALICE, |caller| change.advance(caller, Budget::new(0)));
         if progress.map_err(|error| error.code)? == Progress::Done {
             let mut text = Vec::new();
             crate::util::json::object(&mut text, |object| change.plan().write(object));
@@ -74,14 +69,14 @@ pub(crate) fn by_kafka(
         .iter()
         .map(|it| (it.0, it.1.map(Into::into)))
         .collect();
-    let change = as_alice(rig, |caller| {
+    let change = rig.call(ALICE, |caller| {
         TopicChange::of_kafka(b"t", &changes, &[], validate_only, caller)
     });
     finish(rig, change.map_err(|error| error.code)?)
 }
 
 fn set_default(rig: &mut Rig, retention_ms: &str) -> Result<(), RequestError> {
-    as_alice(rig, |caller| {
+    rig.call(ALICE, |caller| {
         let changes = [("log.retention.ms", retention_ms)];
         let mut change = DefaultsChange::new(Level::Cluster, &changes, false, caller)?;
         while change.advance(caller, Budget::new(0))? == Poll::Pending {}
@@ -135,8 +130,11 @@ fn a_default_is_refused_until_no_topic_loses_records_by_it() {
         rig.create(name, 2, &[]);
     }
     let error = set_default(rig, WEEK).unwrap_err();
-    assert_eq!(error.code, Code::Refused(Guard::DeletesRecords));
-    assert!(error.message.contains("2 records of t"), "{error}");
+    assert_error(
+        &error,
+        Code::Refused(Guard::DeletesRecords),
+        "2 records of t",
+    );
     rig.alter("t", &[("retention.ms", "-1")]);
     set_default(rig, WEEK).unwrap();
 }
@@ -166,8 +164,7 @@ fn a_plan_counts_what_each_reader_has_not_finished() {
 fn a_confirmed_change_is_refused_for_a_first_loss_a_new_reader_or_another_topic() {
     let outdated = Err(Code::Refused(Guard::PlanChanged));
     for action in [TopicAction::Delete, alter(&[("retention.bytes", "0")])] {
-        let rig = &mut Rig::new(FsyncPolicy::Always);
-        rig.create("t", 1, &[]);
+        let rig = &mut Rig::with_topic(FsyncPolicy::Always, "t", 1);
         let shown = plan(rig, action.clone()).unwrap();
         rig.put("t", "first");
         assert_eq!(confirm(rig, action.clone(), &shown), outdated);
@@ -191,8 +188,7 @@ fn a_confirmed_change_is_refused_for_a_first_loss_a_new_reader_or_another_topic(
 
 #[test]
 fn a_confirmed_trim_deletes_only_the_offsets_that_it_showed() {
-    let rig = &mut Rig::new(FsyncPolicy::Always);
-    rig.create("t", 1, &[]);
+    let rig = &mut Rig::with_topic(FsyncPolicy::Always, "t", 1);
     rig.put("t", "shown");
     let trim = |before| TopicAction::Trim(TrimBounds::All(before));
     let shown = plan(rig, trim(OffsetSpec::Latest)).unwrap();
@@ -210,17 +206,11 @@ fn a_confirmed_trim_deletes_only_the_offsets_that_it_showed() {
 
 #[test]
 fn a_time_is_in_the_future_five_minutes_after_now_and_the_newest_record_of_any_partition() {
-    let rig = &mut Rig::new(FsyncPolicy::Always);
-    rig.create("t", 2, &[]);
+    let rig = &mut Rig::with_topic(FsyncPolicy::Always, "t", 2);
     let now = rig.now();
     for lead_ms in [0, 600_000] {
-        let payload = Payload::Record {
-            timestamp: Some(now.wall_ms + lead_ms),
-            key: None,
-            value: None,
-            headers: &[],
-        };
-        rig.broker.append(target_of("t/1"), &payload, now).unwrap();
+        let payload = record(Some(now.wall_ms + lead_ms), None);
+        rig.append_payload("t/1", &payload).unwrap();
         rig.turn();
         let [allowed, refused] = [300_000, 300_001].map(|ms| {
             let time = TimeSpec::At(now.wall_ms + lead_ms + ms);

@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use crate::api::TxnProducer;
 use crate::api::{
-    AppendedBatch, Browsed, ConnectionId, FetchPart, FetchSize, GroupProgress, GroupState, Join,
-    JoinRefusal, Joined, Now, OffsetSpec, PartitionKey, Piece, RequestError, Stretch, Target,
+    AppendedBatch, Browsed, ConnectionId, FetchPart, FetchSize, Join, JoinRefusal, Joined, Now,
+    Piece, RequestError, Stretch, Target,
 };
 use crate::broker::{Broker, FetchOptions, Resumed, SlotResults};
-use crate::groups::{Coordinator, GroupQueries, Groups, Place};
+use crate::groups::{Coordinator, GroupQueries, Groups};
 use crate::record::{Isolation, StoredRecord};
 
 use crate::store::{ProduceOptions, Reader, Store};
@@ -59,22 +59,11 @@ impl Broker {
         now: Now,
     ) -> Option<Result<Joined, JoinRefusal>> {
         self.coordinator()
-            .join_group(connection, join, &BTreeSet::new(), None, now)
+            .join_group(connection, join, &BTreeSet::new(), None, None, now)
     }
 
     pub(crate) fn resume(&mut self, connection: ConnectionId, now: Now) -> Resumed {
         self.resume_reader(Reader::new(connection), now)
-    }
-
-    pub(crate) fn skip_tail(
-        &mut self,
-        connection: ConnectionId,
-        partition: u32,
-        next_offset: i64,
-        payload_bytes: u64,
-    ) {
-        self.store
-            .skip_tail(connection, partition, next_offset, payload_bytes);
     }
 
     pub(crate) fn append_encoded(
@@ -125,23 +114,6 @@ impl Broker {
         results.map(without_slots)
     }
 
-    pub(crate) fn tail_position(
-        &mut self,
-        connection: ConnectionId,
-    ) -> Option<(PartitionKey, u32, i64)> {
-        self.store.tail_position(Reader::new(connection))
-    }
-
-    pub(crate) fn resolve(
-        &mut self,
-        target: Target<'_>,
-        spec: OffsetSpec,
-        now: Now,
-    ) -> Result<i64, RequestError> {
-        let store = &mut self.store;
-        store.resolve(Isolation::Committed, target, spec, now)
-    }
-
     pub(crate) fn browse(
         &mut self,
         target: Target<'_>,
@@ -150,50 +122,6 @@ impl Broker {
     ) -> Result<Browsed, RequestError> {
         let reader = Reader::new(ConnectionId(0));
         self.store.browse(reader, target, stretch, is_wanted)
-    }
-
-    pub(crate) fn delete_offset(
-        &mut self,
-        group: &str,
-        target: Target<'_>,
-    ) -> Result<(), RequestError> {
-        let (key, _) = self.store.logs().find_partition(target)?;
-        let (group, (topic, partition)) = (group.as_bytes(), self.store.logs().place(key));
-        let place = Place {
-            group,
-            topic,
-            partition,
-        };
-        self.store.logs().check_state_logs()?;
-        self.groups.committed_mut().forget(place);
-        self.transactions.drop_offsets(|staged| staged == place);
-        Ok(())
-    }
-
-    pub(crate) fn group_progress(
-        &self,
-        group: &[u8],
-        topic: &str,
-        number: u32,
-    ) -> Result<GroupProgress, RequestError> {
-        self.group_queries().progress_of(group, topic, number)
-    }
-
-    pub(crate) fn commit_counts(&self) -> (usize, usize) {
-        let committed = &self.groups.committed();
-        (committed.len(), committed.count())
-    }
-
-    pub(crate) fn list_groups(&self) -> Vec<(String, String, GroupState)> {
-        let listed = self.groups.group_ids(b"").filter_map(|group| {
-            let summary = self.groups.group_summary(group);
-            Some((
-                std::str::from_utf8(group).ok()?.to_owned(),
-                summary.protocol_type.to_owned(),
-                summary.state,
-            ))
-        });
-        listed.collect()
     }
 
     pub(crate) fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {

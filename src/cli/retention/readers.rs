@@ -85,7 +85,7 @@ impl<'a> Readers<'a> {
         let old = segments.iter().take_while(is_old);
         let recent_start = old.fold(expired.start, |start, it| start.max(it.next_base));
         let [unfinished, letters] =
-            stored.of(place, (expired.start, recent_start), ages, with_absent);
+            stored.of(place, expired.start, recent_start, ages, with_absent);
         let dir = self.root.join(partition_dir_name(topic, partition));
         let first = |from: Option<i64>, is_needed: &dyn Fn(&StoredRecord<'_>) -> bool| {
             let from = from?;

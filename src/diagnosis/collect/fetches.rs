@@ -330,7 +330,7 @@ impl Collector<'_> {
         }
         for (&(id, number), position) in &mut evidence.positions.partitions {
             if let Some((reader, _)) = position.reader
-                && let Some(topic) = self.store.logs().topic_by_uuid(id)
+                && let Some(topic) = self.store.topics().find_uuid(id)
                 && let Some(&key) = topic.partitions.get(number as usize)
             {
                 position.jump = self.store.take_jump(reader, key).or(position.jump);

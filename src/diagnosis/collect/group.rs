@@ -320,7 +320,7 @@ impl<'a> Examiner<'a> {
         let log = &self.store.partitions().get(key)?.log;
         let offsets = self.groups.committed();
         let mut committed = offsets.get(place).map(|commit| commit.offset);
-        let progress = self.store.progress_in(key, committed);
+        let progress = self.group_queries().progress_in(key, committed);
         let (mut next, mut end, mut jobs) = (progress.next, progress.latest, None);
         let stored = self.store.logs().topic_of(key)?;
         let position = evidence.positions.get(stored.uuid, number);

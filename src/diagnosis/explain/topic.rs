@@ -145,7 +145,8 @@ impl Collector<'_> {
             inspection.lacking_holds = topic.partitions.clone();
         }
         while let Some(key) = inspection.lacking_holds.pop() {
-            self.groups.refresh_built_in_holds(self.store, key, now);
+            let find = |store: &_, key| self.groups.find_holds(store, key);
+            self.store.refresh_built_in_holds(key, now, find);
             if budget.is_spent() {
                 return Ok(Some(Pause::NextTurn));
             }

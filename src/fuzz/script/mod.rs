@@ -163,7 +163,7 @@ impl World {
         let mut broker = Broker::open(Faulty::new(files.clone()).disk(), settings, &clock, || {
             Ok(())
         })?;
-        broker.use_small_journal(4096);
+        broker.store_mut().use_small_journal(4096);
         broker.reserve_schemas(true);
         let mut server = Server::new(broker, Box::new(clock.clone()), limits);
         server.shared.http.has_writes = true;

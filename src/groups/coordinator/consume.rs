@@ -29,7 +29,7 @@ impl Coordinator<'_> {
     ) -> Result<Handled, RequestError> {
         let connection = reader.connection;
         self.groups.check_group_name(consume.group)?;
-        self.store.check_commits()?;
+        self.queries().check_commits()?;
         if consume.topic == TOPIC.as_bytes() {
             return Err(invalid_request(format!(
                 "{TOPIC} cannot be consumed, because every commit adds a record to it"
@@ -117,8 +117,7 @@ impl Coordinator<'_> {
     /// Assigns the partitions of a topic anew, after a member joined or left or partitions were added.
     pub(super) fn rebalance(&mut self, subscription: SubscriptionId, reason: &str) {
         for connection in self.groups.end_drain(subscription) {
-            self.renew_deadline(connection);
-            self.store.waiters_mut().wake_one(connection);
+            self.wake_member(connection);
         }
         let topic = self
             .groups
@@ -141,8 +140,7 @@ impl Coordinator<'_> {
                 self.store
                     .waiters_mut()
                     .set_partitions(connection, member.keys());
-                self.renew_deadline(connection);
-                self.store.waiters_mut().wake_one(connection);
+                self.wake_member(connection);
             }
         }
     }
@@ -240,7 +238,7 @@ impl Coordinator<'_> {
                 self.commit_acknowledged(connection, subscription, partition, below)?;
                 if handover.is_some() {
                     self.groups
-                        .taken(whose, partition, below, self.store.turn());
+                        .note_delivered(whose, partition, below, self.store.turn());
                 }
                 true
             }
@@ -274,9 +272,14 @@ impl Coordinator<'_> {
     fn end_auto_consumer(&mut self, connection: ConnectionId, error: &RequestError) {
         let member = self.groups.member(connection);
         if member.is_some_and(|member| member.ack == AckMode::Auto) {
-            self.store.waiters_mut().end_one(connection, error.clone());
-            self.leave(connection, Leave::Stopped);
+            self.end_consumer(connection, error.clone(), Leave::Stopped);
         }
+    }
+
+    /// Takes a consumer out of its group, and ends its CONSUME with this error.
+    fn end_consumer(&mut self, connection: ConnectionId, error: RequestError, how: Leave) {
+        self.store.waiters_mut().end_one(connection, error);
+        self.leave(connection, how);
     }
 
     /// A consumer's time to acknowledge something has changed.
@@ -284,6 +287,12 @@ impl Coordinator<'_> {
         let member = self.groups.member(connection);
         let deadline = member.and_then(Member::next_deadline);
         self.store.waiters_mut().set_deadline(connection, deadline);
+    }
+
+    /// Lets a consumer continue after a change of its partitions.
+    fn wake_member(&mut self, connection: ConnectionId) {
+        self.renew_deadline(connection);
+        self.store.waiters_mut().wake_one(connection);
     }
 
     /// Whether everything below that offset is committed.
@@ -344,20 +353,26 @@ impl Coordinator<'_> {
         let error = not_assigned(format!(
             "the CONSUME ended: no ACK arrived within ack_wait={waited} ms; it had {had}"
         ));
-        self.store.waiters_mut().end_one(connection, error);
-        self.leave(connection, Leave::TimedOut);
+        self.end_consumer(connection, error, Leave::TimedOut);
     }
 
-    /// The next event of a CONSUME.
-    pub(crate) fn resume_consumer(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+    /// The next event of a CONSUME. After an error, the consumer has left its group.
+    pub(crate) fn resume_consumer(
+        &mut self,
+        reader: Reader<'_>,
+        now: Now,
+    ) -> Result<Resumed, RequestError> {
         if self.groups.waits_for_drain(reader.connection) {
-            return Resumed::Waiting;
+            return Ok(Resumed::Waiting);
         }
-        if let Some(numbers) = self.groups.tell(reader.connection, self.store.turn()) {
-            return Resumed::Event(TailEvent::Assigned(numbers));
+        if let Some(numbers) = self
+            .groups
+            .take_assignment(reader.connection, self.store.turn())
+        {
+            return Ok(Resumed::Event(TailEvent::Assigned(numbers)));
         }
-        if let Some(numbers) = self.groups.tell_awaited(reader.connection) {
-            return Resumed::Event(TailEvent::Awaited(numbers));
+        if let Some(numbers) = self.groups.take_awaited(reader.connection) {
+            return Ok(Resumed::Event(TailEvent::Awaited(numbers)));
         }
         let mut from = None;
         while let Some(next) = self.next_of(reader, from) {
@@ -367,11 +382,11 @@ impl Coordinator<'_> {
                 None => self.begin(reader, next),
             };
             match step {
-                Ok(Step::Give(event)) => return Resumed::Event(event),
+                Ok(Step::Give(event)) => return Ok(Resumed::Event(event)),
                 // Its first records may be a stored batch, which `give_batches` must send.
                 Ok(Step::LookOn) if next.position.is_none() && self.takes_batches(reader) => {
                     self.store.waiters_mut().wake_one(reader.connection);
-                    return Resumed::Waiting;
+                    return Ok(Resumed::Waiting);
                 }
                 Ok(Step::LookOn) => {}
                 Ok(Step::Wait) => break,
@@ -390,9 +405,9 @@ impl Coordinator<'_> {
         let member = self.groups.member_mut(reader.connection);
         if let Some(error) = member.and_then(Member::take_failure) {
             self.leave(reader.connection, Leave::Stopped);
-            return self.store.end_tail(reader.connection, error);
+            return Err(error);
         }
-        Resumed::Waiting
+        Ok(Resumed::Waiting)
     }
 
     /// Passes a consumer's next records to `write` as stored batches, with their partition. Returns
@@ -411,7 +426,7 @@ impl Coordinator<'_> {
         member.window_bytes_max = Some(window_bytes_max);
         let waiter = self.store.waiters().get(connection);
         // A batch cannot be cut to fit a quota or the free memory.
-        if member.is_untold
+        if member.has_new_assignment
             || waiter.is_none_or(|waiter| waiter.ended.is_some())
             || reader.quota.or(reader.room()).is_some()
             || self.groups.waits_for_drain(connection)
@@ -512,7 +527,7 @@ impl Coordinator<'_> {
 
     /// Commits a skip to the end of the log. No ACK will, so the lag would stay and a loss would be reported to every later consumer.
     fn commit_gap(&mut self, connection: ConnectionId, next: Next, position: i64) {
-        if self.store.progress_in(next.key, Some(position)).lag() == 0
+        if self.queries().progress_in(next.key, Some(position)).lag() == 0
             && let Some(member) = self.groups.member_mut(connection)
             && member.acknowledge_gap(next.place)
         {
@@ -547,8 +562,8 @@ impl Coordinator<'_> {
         };
         let room = member.room_to_deliver(now.mono);
         if room == 0 {
-            let told = member.tell_full();
-            return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
+            let notice = member.take_full_notice();
+            return Ok(notice.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
         }
         let at = Position {
             key: next.key,

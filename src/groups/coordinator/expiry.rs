@@ -50,11 +50,6 @@ impl Coordinator<'_> {
         }
     }
 
-    fn idle_ms(&self, time_ms: i64) -> i64 {
-        let restored_ms = self.store.logs().restored_ms();
-        self.store.context().idle_ms(restored_ms.max(time_ms))
-    }
-
     /// `offsets.retention.minutes`, whether it is set or not.
     fn offsets_retention_ms(&self) -> i64 {
         let settings = self.store.logs().in_force(None);
@@ -78,7 +73,7 @@ impl Coordinator<'_> {
         self.correct_future_uses(group, now);
         let used_ms = self.note_uses(group, now);
         if let Some(used_ms) = used_ms
-            && let idle_ms = self.idle_ms(used_ms)
+            && let idle_ms = self.queries().idle_ms(used_ms)
             && idle_ms >= retention_ms.min(ABSENT_MS + 1)
             && self.may_delete(group)
         {
@@ -114,7 +109,9 @@ impl Coordinator<'_> {
     /// That waits until the clock has run steadily for hours, and is thus in the file `uptime`. If
     /// it is the wrong one, a time that the file lacks would look ancient after a crash.
     fn correct_future_uses(&mut self, group: &[u8], now: Now) {
-        let uptime_ms = self.idle_ms(now.wall_ms.saturating_sub(3 * HOUR_MS));
+        let uptime_ms = self
+            .queries()
+            .idle_ms(now.wall_ms.saturating_sub(3 * HOUR_MS));
         if (2 * HOUR_MS..4 * HOUR_MS).contains(&uptime_ms) {
             self.groups.uses.set_back(group, now.wall_ms);
         }
@@ -162,7 +159,7 @@ impl Coordinator<'_> {
         let retention_ms = self.offsets_retention_ms();
         for topic in self.used_topics(group) {
             let last = self.groups.uses.get(group, &topic).unwrap_or_default();
-            let idle_ms = self.idle_ms(last.time_ms);
+            let idle_ms = self.queries().idle_ms(last.time_ms);
             let is_dormant = idle_ms >= HOLD_MS;
             if is_dormant && !is_expiry_set {
                 let ended = true;
@@ -215,7 +212,7 @@ impl Coordinator<'_> {
                 "group={} gives way: there are too many unused groups",
                 quoted(&name)
             );
-            self.delete_expired(&name, self.idle_ms(used_ms), now);
+            self.delete_expired(&name, self.queries().idle_ms(used_ms), now);
         }
         true
     }
@@ -254,7 +251,7 @@ impl Coordinator<'_> {
 
     /// Deletes the old offsets of topics that a stable Kafka group does not subscribe to.
     fn expire_unsubscribed(&mut self, group: &[u8], retention_ms: i64) {
-        let is_old = |time_ms| self.idle_ms(time_ms) >= retention_ms;
+        let is_old = |time_ms| self.queries().idle_ms(time_ms) >= retention_ms;
         let mut old = self.groups.committed.older(group, is_old).peekable();
         let stable = self
             .groups

@@ -9,7 +9,9 @@ use crate::api::{
     JoinRefusal, Joined, MemberAnswer, Membership, Now, RequestError,
 };
 use crate::configs::GROUP_NAME_BYTES_MAX;
+use crate::groups::state::classic::SyncProtocol;
 use crate::groups::state::heartbeat::{Catalog, validate};
+use crate::store::LongAbsence;
 
 impl Coordinator<'_> {
     /// A client joins a group, and must not be assigned a `hidden` topic. `None`: the answer comes
@@ -20,6 +22,7 @@ impl Coordinator<'_> {
         join: &Join<'_>,
         hidden: &BTreeSet<String>,
         viewer: Option<u64>,
+        last_absence: Option<LongAbsence>,
         now: Now,
     ) -> Option<Result<Joined, JoinRefusal>> {
         self.store.note_request(now.mono);
@@ -47,7 +50,7 @@ impl Coordinator<'_> {
             self.note_membership(join.group, now.wall_ms);
             return Some(result);
         }
-        if let Some((length, end)) = self.store.last_absence() {
+        if let Some(LongAbsence { length, end }) = last_absence {
             self.groups
                 .classic
                 .shorten_abandoned_sessions(join, length, end, now.mono);
@@ -60,12 +63,12 @@ impl Coordinator<'_> {
         result
     }
 
-    /// A member asks for its share; the leader says what everybody gets. `None` as for `Broker::join_group`.
+    /// A member asks for its share; the leader says what everybody gets. `None` as for [`Self::join_group`].
     pub(crate) fn sync_group(
         &mut self,
         connection: ConnectionId,
         membership: &Membership<'_>,
-        said: (Option<&str>, Option<&str>),
+        protocol: SyncProtocol<'_>,
         assignments: &[(&str, &[u8])],
         now: Now,
     ) -> Option<Result<Rc<[u8]>, GroupFault>> {
@@ -74,12 +77,12 @@ impl Coordinator<'_> {
             return Some(
                 self.groups
                     .heartbeat
-                    .classic_sync(membership, said, now.mono),
+                    .classic_sync(membership, protocol, now.mono),
             );
         }
         self.groups
             .classic
-            .sync(connection, membership, said, assignments, now.mono)
+            .sync(connection, membership, protocol, assignments, now.mono)
             .transpose()
     }
 
@@ -173,7 +176,7 @@ impl Coordinator<'_> {
         now: Now,
     ) -> Result<HeartbeatReply, RequestError> {
         validate(&request)?;
-        self.store.check_members()?;
+        self.queries().check_members()?;
         let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
         self.groups
             .check_kind(group, GroupKind::of_heartbeat(request.is_share))

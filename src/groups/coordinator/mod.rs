@@ -2,7 +2,7 @@
 
 mod consume;
 mod expiry;
-mod holds;
+
 mod members;
 pub(super) mod offsets_topic;
 mod replay;
@@ -11,7 +11,7 @@ pub(super) mod share;
 pub(super) mod stored_holds;
 pub(super) mod suspension;
 mod topics;
-mod transactions;
+pub(super) mod transactions;
 mod unreplayed;
 
 use super::queries::GroupQueries;

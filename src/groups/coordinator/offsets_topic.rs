@@ -29,10 +29,10 @@ pub(crate) const OFFSETS: StateLog = StateLog {
 type CommittedOffsets = BTreeMap<String, BTreeMap<u32, CommittedOffset>>;
 
 impl Coordinator<'_> {
-    /// Before the flush: appends up to `most_forgotten` tombstones, and the commits of this turn, which it returns.
+    /// Before the flush: appends up to `tombstones_max` tombstones, and the commits of this turn, which it returns.
     pub(crate) fn write_commits(
         &mut self,
-        most_forgotten: usize,
+        tombstones_max: usize,
         clock: &dyn Clock,
     ) -> Vec<Pending> {
         let committed = &self.groups.committed;
@@ -42,8 +42,8 @@ impl Coordinator<'_> {
         }
         let now = clock.now();
         self.groups.set_time(now.wall_ms);
-        let (forgotten, mut commits) = self.groups.committed.take_writes(most_forgotten);
-        for key in forgotten {
+        let (tombstones, mut commits) = self.groups.committed.take_writes(tombstones_max);
+        for key in tombstones {
             drop(self.append_tombstone(&key, now));
         }
         for pending in &mut commits {
@@ -72,30 +72,38 @@ impl Coordinator<'_> {
         commits
     }
 
-    /// Returns the offset after the record.
+    /// A value of `None` is a tombstone. Returns the offset after the record.
+    pub(super) fn append_record(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        now: Now,
+    ) -> Result<i64, RequestError> {
+        self.store.append_state(OFFSETS, key, value, &[], now)
+    }
+
     pub(super) fn append_value(
         &mut self,
         key: &[u8],
         value: &str,
         now: Now,
     ) -> Result<i64, RequestError> {
-        self.store
-            .append_state(OFFSETS, key, Some(value.as_bytes()), now)
+        self.append_record(key, Some(value.as_bytes()), now)
     }
 
     pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Result<(), RequestError> {
-        let end = self.store.append_state(OFFSETS, key, None, now)?;
-        self.groups.committed.forgotten.note_end(end);
+        let end = self.append_record(key, None, now)?;
+        self.groups.committed.tombstones.note_end(end);
         Ok(())
     }
 
-    /// Writes and syncs what is to be forgotten of a topic.
+    /// Writes and syncs the tombstones of a topic's offsets.
     ///
     /// # Errors
     /// A state log has failed.
-    pub(crate) fn write_forgotten(&mut self, topic: &str, now: Now) -> Result<(), RequestError> {
-        let forgotten = self.groups.committed.forgotten.take_topic(topic);
-        self.sync_tombstones(&forgotten, now)
+    pub(crate) fn write_tombstones(&mut self, topic: &str, now: Now) -> Result<(), RequestError> {
+        let tombstones = self.groups.committed.tombstones.take_topic(topic);
+        self.sync_tombstones(&tombstones, now)
     }
 
     /// Appends these tombstones, and syncs them with all earlier ones.
@@ -108,7 +116,7 @@ impl Coordinator<'_> {
             self.append_tombstone(key, now)?;
         }
         self.store
-            .sync_state(OFFSETS, self.groups.committed.forgotten.end(), now)
+            .sync_state(OFFSETS, self.groups.committed.tombstones.end(), now)
     }
 
     /// After the flush: puts the commits in force, unless a state log has failed.
@@ -175,8 +183,7 @@ impl Coordinator<'_> {
     pub(crate) fn sync_members(&mut self, now: Now) -> Result<(), RequestError> {
         self.collect_metadata();
         self.append_metadata(now)?;
-        let end = self.store.state_end_offset(OFFSETS);
-        self.store.sync_state(OFFSETS, end, now)?;
+        self.store.sync_state(OFFSETS, StateLog::END, now)?;
         self.confirm_metadata();
         Ok(())
     }
@@ -194,9 +201,9 @@ impl Coordinator<'_> {
     /// Returns the offset after the last record, or 0 if there is none.
     fn append_metadata(&mut self, now: Now) -> Result<i64, RequestError> {
         let backlog = std::mem::take(&mut self.groups.backlog);
-        let end = backlog.records().try_fold(0, |_, (key, value)| {
-            self.store.append_state(OFFSETS, key, value, now)
-        });
+        let end = backlog
+            .records()
+            .try_fold(0, |_, (key, value)| self.append_record(key, value, now));
         self.groups.backlog = backlog;
         end
     }
@@ -219,7 +226,7 @@ impl Coordinator<'_> {
         now: Now,
     ) -> Result<(), RequestError> {
         check_name(group.as_bytes())?;
-        self.store.check_commits()?;
+        self.queries().check_commits()?;
         let mut overrides = self.groups.configs.altered(group, changes)?;
         if changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC) {
             overrides.remove(configs::DEAD_LETTER_SETTER);
@@ -234,9 +241,7 @@ impl Coordinator<'_> {
         }
         let json = serde_json::json!(overrides).to_string();
         let value = (!overrides.is_empty()).then_some(json.as_bytes());
-        let end =
-            self.store
-                .append_state(OFFSETS, &metadata::key(&[configs::TAG, group]), value, now)?;
+        let end = self.append_record(&metadata::key(&[configs::TAG, group]), value, now)?;
         self.store.sync_state(OFFSETS, end, now)?;
         for &(name, _) in changes {
             if name.ends_with(".assignment.interval.ms") && overrides.contains_key(name) {
@@ -309,10 +314,10 @@ impl Coordinator<'_> {
     fn store_deletions(&mut self, deletions: &Deletions, now: Now) -> Result<(), RequestError> {
         self.collect_metadata();
         let end = self.append_metadata(now)?;
-        self.groups.committed.forgotten.note_end(end);
+        self.groups.committed.tombstones.note_end(end);
         self.append_tombstones(deletions, now)?;
-        let forgotten = self.groups.committed.forgotten.take_all();
-        self.sync_tombstones(&forgotten, now)?;
+        let tombstones = self.groups.committed.tombstones.take_all();
+        self.sync_tombstones(&tombstones, now)?;
         self.confirm_metadata();
         Ok(())
     }

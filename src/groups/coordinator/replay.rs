@@ -110,9 +110,11 @@ impl StoredOffsets {
 impl Coordinator<'_> {
     pub(super) fn replay_groups(&mut self) -> Result<(StoredOffsets, StoredMembers), Error> {
         let (mut offsets, mut members) = (StoredOffsets::default(), StoredMembers::default());
-        self.store
+        let bounds = self
+            .store
             .replay_state(OFFSETS, |_, stored| offsets.apply(&mut members, stored))?;
-        if let Some(warning) = self.store.damaged_offsets_warning() {
+        offsets.committed.tombstones.note_end(bounds.end_offset);
+        if let Some(warning) = self.queries().damaged_offsets_warning() {
             log::warn!("{warning}");
         }
         Ok((offsets, members))
@@ -126,8 +128,6 @@ impl Coordinator<'_> {
         now: Now,
     ) {
         self.groups.committed = stored.committed;
-        let end = self.store.state_end_offset(OFFSETS);
-        self.groups.committed.forgotten.note_end(end);
         self.groups.configs.replace_all(stored.configs);
         self.restore_shares(stored.shares, now);
         self.complete_replay_steps(&stored.replay_steps, now);
@@ -195,10 +195,9 @@ impl Coordinator<'_> {
         }
         let mut records = self.groups.committed.pending_records();
         records.extend(self.groups.shares.pending_records());
-        let end = records.iter().try_fold(0, |_, (key, value)| {
-            self.store
-                .append_state(OFFSETS, key, Some(value.as_bytes()), now)
-        });
+        let end = records
+            .iter()
+            .try_fold(0, |_, (key, value)| self.append_value(key, value, now));
         let stored = end.and_then(|end| self.store.sync_state(OFFSETS, end, now));
         self.store
             .set_unstored_rewinds(!records.is_empty() && stored.is_err());

@@ -82,7 +82,8 @@ impl StoredHolds {
     pub(crate) fn of(
         &self,
         place: (&str, u32),
-        (log_start, recent_start): (i64, i64),
+        log_start: i64,
+        recent_start: i64,
         ages: Ages<'_>,
         with_absent: bool,
     ) -> [Option<i64>; 2] {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::offsets_topic::OFFSETS;
 use super::transactions::STATE;
-use crate::api::{ErrorCode, Now, RequestError};
+use crate::api::Now;
 use crate::configs::{GroupDefaults, keys};
 use crate::groups::coordinator::Coordinator;
 use crate::groups::state::Groups;
@@ -68,7 +68,12 @@ impl Coordinator<'_> {
         let transactions = self.store.if_readable(STATE, transactions);
         if let Some((offsets, members)) = self.store.if_readable(OFFSETS, groups) {
             self.restore_offsets(offsets, Some(members), now);
-            if self.store.state_partition(OFFSETS).is_some() {
+            if self
+                .store
+                .topics()
+                .named(OFFSETS.topic.as_bytes())
+                .is_some()
+            {
                 let commits = self.groups.committed.count();
                 log::info!(
                     "opened groups={} commits={commits}",
@@ -77,7 +82,7 @@ impl Coordinator<'_> {
             }
         } else {
             let may_need_rewinds = !is_clean && self.store.settings().fsync != FsyncPolicy::Always;
-            self.store.set_groups_unloaded(true);
+            self.groups.is_unloaded = true;
             self.store.set_unstored_rewinds(may_need_rewinds);
         }
         // Without the states, any open transaction may have been committed.
@@ -121,8 +126,11 @@ impl Coordinator<'_> {
             return;
         }
         let now = clock.now();
-        if self.probe_state_logs(now).is_ok() {
-            self.store.read_clock(clock);
+        let is_ending = self.transactions.has_ending(now.mono);
+        let retried = self
+            .store
+            .retry_state(&[OFFSETS, STATE], is_ending, now, clock);
+        if retried.is_ok() {
             let started = stopwatch(clock);
             self.reload(now);
             let took = stopwatch(clock).saturating_sub(started);
@@ -136,30 +144,11 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Clears the failure if both logs can be written again.
-    fn probe_state_logs(&mut self, now: Now) -> Result<(), RequestError> {
-        self.store.check_owner(now)?;
-        let is_full = self
-            .store
-            .logs()
-            .state_error()
-            .is_some_and(|error| error.code == ErrorCode::DiskFull);
-        // An open transaction holds back retention, which would make room.
-        if is_full
-            && self.transactions.has_ending(now.mono)
-            && let Err(error) = self.store.context().checkpoints.remove_spare()
-        {
-            log::debug!("{error}");
-        }
-        self.store.retry_state(&[OFFSETS, STATE], now)
-    }
-
     /// Replaces the state in memory, unless a log cannot be read.
     fn reload(&mut self, now: Now) {
         let (log, error) = match (self.replay_groups(), self.replay_transactions()) {
             (Ok((offsets, members)), Ok(states)) => {
-                let is_first = self.store.are_groups_unloaded();
-                self.store.set_groups_unloaded(false);
+                let is_first = std::mem::take(&mut self.groups.is_unloaded);
                 self.restore_offsets(offsets, is_first.then_some(members), now);
                 return self.restore_transactions(states, now);
             }

@@ -1,77 +1,16 @@
 //! Changes of topics that concern groups and transactions, which know a topic by its name.
 
+use std::ops::Range;
+
 use crate::api::{ConnectionId, Now, RequestError};
-use crate::configs::{check_own_name, is_state_topic};
+
 use crate::groups::coordinator::Coordinator;
-use crate::store::{Handled, NewTopic, STATE_CONFIGS, ensure_spare, errors};
+use crate::groups::state::SubscriptionId;
+use crate::store::{Handled, NewTopic, errors};
 
 impl Coordinator<'_> {
-    /// Creates a topic with the default number of partitions. Nobody waits for it:
-    /// `Store::is_being_created` tells whether it takes longer.
-    pub(crate) fn create_aside(
-        &mut self,
-        name: &[u8],
-        configs: &[(&str, &str)],
-        now: Now,
-    ) -> Result<(), RequestError> {
-        let topic = self.plan_default_topic(name, configs, now)?;
-        self.create(topic, None, now).map(drop)
-    }
-
-    /// As [`Self::create_aside`], for a client that has only used the name.
-    pub(crate) fn create_automatically(
-        &mut self,
-        name: &[u8],
-        configs: &[(&str, &str)],
-        now: Now,
-    ) -> Result<(), RequestError> {
-        let mut topic = self.plan_default_topic(name, configs, now)?;
-        topic.is_automatic = true;
-        self.create(topic, None, now).map(drop)
-    }
-
-    fn plan_default_topic(
-        &mut self,
-        name: &[u8],
-        configs: &[(&str, &str)],
-        now: Now,
-    ) -> Result<NewTopic, RequestError> {
-        if is_state_topic(name) {
-            return self.store.plan_topic(name, Some(1), &STATE_CONFIGS, now);
-        }
-        self.store.plan_topic(name, None, configs, now)
-    }
-
-    /// Creates a topic that does not exist.
+    /// Creates a topic that `Store::plan_topic` has planned.
     pub(crate) fn create_topic(
-        &mut self,
-        connection: Option<ConnectionId>,
-        name: &[u8],
-        partitions: Option<u32>,
-        configs: &[(&str, &str)],
-        now: Now,
-    ) -> Result<Handled, RequestError> {
-        let topic = self.store.plan_topic(name, partitions, configs, now)?;
-        self.create(topic, connection, now)
-    }
-
-    /// Creates the topic of an append.
-    pub(crate) fn create_for_append(
-        &mut self,
-        topic: NewTopic,
-        now: Now,
-    ) -> Result<(), RequestError> {
-        let name = topic.name.clone();
-        self.create(topic, None, now)?;
-        // If the topic took the last free space, the record is refused, and leaves no topic behind.
-        ensure_spare(self.store.data_dir()).inspect_err(|_| {
-            if let Err(error) = self.delete_topic(name.as_bytes(), now) {
-                log::warn!("topic={name} was created for a record that was refused: {error}");
-            }
-        })
-    }
-
-    fn create(
         &mut self,
         topic: NewTopic,
         connection: Option<ConnectionId>,
@@ -88,7 +27,7 @@ impl Coordinator<'_> {
             return Ok(());
         }
         let stored = self.store_changed_transactions(now);
-        stored.and_then(|()| self.write_forgotten(topic, now)).map_err(|mut error| {
+        stored.and_then(|()| self.write_tombstones(topic, now)).map_err(|mut error| {
             error.message = format!(
                 "{topic} cannot be created while the offsets of a deleted topic with that name may be stored: {}",
                 error.message
@@ -97,19 +36,9 @@ impl Coordinator<'_> {
         })
     }
 
-    /// Deletes a topic. It is gone once the deletion is marked on disk, whatever fails later.
-    pub(crate) fn delete_topic(&mut self, name: &[u8], now: Now) -> Result<(), RequestError> {
-        let own_name = check_own_name(name)?;
-        self.store.complete_creation(name, now);
-        self.rebalance_grown();
-        let marked = self.store.mark_deleted(own_name)?;
-        self.end_consumers(own_name);
-        self.store.remove_topic(marked);
-        Ok(())
-    }
-
-    /// Assigns the partitions of a topic that has more of them now.
-    fn rebalance_topic(&mut self, topic: &str) {
+    /// Rebalances the consumers of a topic that has these new partitions. Groups with offsets there
+    /// start at the first record of each.
+    pub(crate) fn rebalance_grown(&mut self, topic: &str, numbers: Range<u32>) {
         for subscription in self.groups.of_topic(topic) {
             let Some(group) = self
                 .groups
@@ -120,22 +49,17 @@ impl Coordinator<'_> {
             };
             let partitions = self.store.logs().partition_keys(topic).len();
             if let Err(error) = self.groups.make_room(&group, topic, partitions) {
-                for connection in self.groups.drop_subscription(subscription) {
-                    self.store.waiters_mut().end_one(connection, error.clone());
-                }
+                self.end_subscription(subscription, &error);
             }
             self.rebalance(subscription, "the topic has new partitions");
         }
+        self.groups.committed.begin_partitions(topic, numbers);
     }
 
     /// Ends the consumers of a deleted topic, and forgets its committed offsets.
-    fn end_consumers(&mut self, topic: &str) {
+    pub(crate) fn end_consumers(&mut self, topic: &str) {
         for subscription in self.groups.of_topic(topic) {
-            for connection in self.groups.drop_subscription(subscription) {
-                self.store
-                    .waiters_mut()
-                    .end_one(connection, errors::topic_deleted(topic));
-            }
+            self.end_subscription(subscription, &errors::topic_deleted(topic));
         }
         self.groups.committed.forget_topic(topic);
         self.groups.uses.remove_topic(topic);
@@ -143,11 +67,9 @@ impl Coordinator<'_> {
         self.transactions.drop_offsets(|place| place.topic == topic);
     }
 
-    /// Rebalances the consumers of topics that got more partitions. Groups with offsets there start at the first record of each new one.
-    pub(crate) fn rebalance_grown(&mut self) {
-        for (topic, numbers) in self.store.take_grown_topics() {
-            self.rebalance_topic(&topic);
-            self.groups.committed.begin_partitions(&topic, numbers);
+    fn end_subscription(&mut self, subscription: SubscriptionId, error: &RequestError) {
+        for connection in self.groups.drop_subscription(subscription) {
+            self.store.waiters_mut().end_one(connection, error.clone());
         }
     }
 }

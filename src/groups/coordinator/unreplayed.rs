@@ -4,21 +4,19 @@
 //! the offset of that queue's replay group. A background pass reads each record once, whatever the
 //! number of queues that share the topic. A question about one queue first reads what is new.
 
-use std::ops::Range;
 use std::time::Duration;
 
-use crate::api::PartitionKey;
 use crate::api::share::DEAD_LETTER_HEADER_PREFIX;
-use crate::api::{CrcMode, Now, quoted};
+use crate::api::{Now, quoted};
 use crate::format;
 use crate::groups::coordinator::Coordinator;
 use crate::groups::state::Groups;
 use crate::groups::state::share::losses::Loss;
 use crate::groups::state::unreplayed::{Letters, PartitionId, Pass};
-use crate::record::{Isolation, Records, StoredRecord};
+use crate::record::{Records, StoredRecord};
+use crate::storage::Log;
 use crate::storage::cleanup::retention::Reason;
-use crate::storage::{Log, Prefetch, ReadLimits};
-use crate::store::{SampleError, Store};
+use crate::store::LetterRead;
 use crate::util::work;
 use crate::util::work::Budget;
 
@@ -28,10 +26,6 @@ const REST: Duration = Duration::from_millis(5);
 
 /// The work of one slice.
 const SLICE: usize = work::PHASE / 4;
-
-/// The limits of one read.
-const READ_RECORDS: u64 = 1024;
-const READ_BYTES: u64 = 256 << 10;
 
 /// The queue whose dead letter this is.
 pub(super) fn queue_of<'r>(stored: &StoredRecord<'r>) -> Option<&'r str> {
@@ -169,12 +163,14 @@ impl Coordinator<'_> {
             let Some(start) = start.filter(|start| *start < end) else {
                 return true;
             };
-            if budget.is_spent() || !self.store.prefetch(key, start, Prefetch::bytes(READ_BYTES)) {
+            if budget.is_spent() {
                 return false;
             }
             let mut records = Records::new();
-            let Some(next) = read(self.store, key, start..end, &mut records) else {
-                return true;
+            let next = match self.store.read_dead_letters(key, start..end, &mut records) {
+                LetterRead::Read { next_offset } => next_offset,
+                LetterRead::Later => return false,
+                LetterRead::Unreadable => return true,
             };
             let items = 4 * records.len() + queues.len();
             work::charge(work::FILE + records.payload_bytes() + items * work::ITEM);
@@ -190,23 +186,6 @@ impl Coordinator<'_> {
             }
         }
     }
-}
-
-/// Reads the first of these offsets, and returns the next one. Like a replay, it passes over damage.
-fn read(
-    store: &mut Store,
-    key: PartitionKey,
-    offsets: Range<i64>,
-    records: &mut Records,
-) -> Option<i64> {
-    let Range { start, end } = offsets;
-    let limits = ReadLimits::new(READ_RECORDS, READ_BYTES, true);
-    let isolation = Isolation::Committed;
-    let next = match store.sample(key, isolation, offsets, limits, CrcMode::Check, records) {
-        Ok(next_offset) | Err(SampleError::Damaged { next_offset }) => next_offset,
-        Err(SampleError::Unreadable) => return None,
-    };
-    (next > start).then_some(next.min(end))
 }
 
 impl Groups {

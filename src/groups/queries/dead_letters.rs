@@ -74,7 +74,7 @@ impl<'a> GroupQueries<'a> {
             if let Some(letters) = source.letters {
                 let newest = letters.newest_from(source.start()).last();
                 total.letters += letters.count_from(source.start());
-                total.newest_ms = total.newest_ms.max(newest.map(|(_, timestamp)| timestamp));
+                total.newest_ms = total.newest_ms.max(newest.map(|it| it.timestamp));
             }
         }
         total
@@ -86,9 +86,9 @@ impl<'a> GroupQueries<'a> {
         for source in self.dead_letter_sources(queue) {
             let letters = source.letters.into_iter();
             let newest = letters.flat_map(|it| it.newest_from(source.start()));
-            places.extend(newest.map(|(offset, timestamp)| LetterPlace {
-                timestamp,
-                offset,
+            places.extend(newest.map(|letter| LetterPlace {
+                timestamp: letter.timestamp,
+                offset: letter.offset,
                 partition: source.id.1,
             }));
         }

@@ -6,10 +6,12 @@ use crate::api::units::format_bytes;
 use crate::api::{Now, PartitionKey, counted};
 use crate::auth::shell_command;
 use crate::groups::queries::GroupQueries;
+use crate::groups::state::Groups;
 use crate::groups::state::attendance::{Ages, Attendance};
-use crate::groups::state::holders::{Extent, Holder, Need};
+use crate::groups::state::holders::{Extent, Holder, Need, holds_of};
 use crate::groups::state::uses::SLACK_MS;
-use crate::storage::Log;
+use crate::storage::{Holds, Log};
+use crate::store::Store;
 use crate::util::ordered::SharedSort;
 use crate::util::work;
 
@@ -19,14 +21,26 @@ const WARNING_PARTITIONS_MAX: usize = 4;
 /// An idle group or queue gets its warning after this share of its time.
 pub(super) const NEARLY_PERCENT: i64 = 80;
 
+impl Groups {
+    /// What groups and queues still need of a partition; `None` if that is unknown.
+    pub(crate) fn find_holds(&self, store: &Store, key: PartitionKey) -> Option<Holds> {
+        // During a suspension, memory may be ahead of the positions that a reload will find.
+        let is_unknown = self.is_unloaded || store.logs().state_error().is_some();
+        (!is_unknown).then(|| holds_of(&GroupQueries::new(store, self).holders(key)))
+    }
+}
+
 impl<'a> GroupQueries<'a> {
-    /// A restore counts as a use by every reader.
+    /// The uptime since a use. A restore counts as a use by every reader.
+    pub(in crate::groups) fn idle_ms(self, time_ms: i64) -> i64 {
+        let restored_ms = self.store.logs().restored_ms();
+        self.store.context().idle_ms(restored_ms.max(time_ms))
+    }
+
     pub(in crate::groups) fn with_ages<T>(self, judge: impl FnOnce(Ages<'_>) -> T) -> T {
-        let (logs, context) = (self.store.logs(), self.store.context());
-        let restored_ms = logs.restored_ms();
         judge(Ages {
-            idle_ms: &|time_ms| context.idle_ms(restored_ms.max(time_ms)),
-            expiry_ms: logs.in_force(None).group_expiry_ms(),
+            idle_ms: &|time_ms| self.idle_ms(time_ms),
+            expiry_ms: self.store.logs().in_force(None).group_expiry_ms(),
             now_ms: self.store.turn_ms(),
         })
     }

@@ -19,17 +19,18 @@ pub(in crate::groups) fn first_unread(
 ) -> Option<(PartitionKey, i64)> {
     let is_subscriber = groups.is_kafka_group(group);
     groups.committed.topics(group).find_map(|name| {
-        let topic = logs.topic_named(name)?;
-        (0..).zip(&topic.partitions).find_map(|(number, &key)| {
-            work::charge(work::ITEM);
-            let log = logs.log(key)?;
-            let committed = groups.committed.latest(Place::new(group, name, number));
-            let offset = committed.or(is_subscriber.then_some(0))?;
-            let offset = offset.max(log.log_start_offset());
-            // A single offset after a commit is often a transaction marker.
-            let end = log.last_stable_offset() - i64::from(committed.is_some());
-            (offset < end && is_wanted(key)).then_some((key, offset))
-        })
+        (0..)
+            .zip(logs.partition_keys(name))
+            .find_map(|(number, &key)| {
+                work::charge(work::ITEM);
+                let log = logs.log(key)?;
+                let committed = groups.committed.latest(Place::new(group, name, number));
+                let offset = committed.or(is_subscriber.then_some(0))?;
+                let offset = offset.max(log.log_start_offset());
+                // A single offset after a commit is often a transaction marker.
+                let end = log.last_stable_offset() - i64::from(committed.is_some());
+                (offset < end && is_wanted(key)).then_some((key, offset))
+            })
     })
 }
 

@@ -17,6 +17,13 @@ use crate::groups::state::committed::offset_record::Place;
 use crate::record::Isolation;
 use crate::util::work;
 
+/// How many groups there are, and how many lags, except where groups are dormant.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LagCounts {
+    pub(crate) groups: usize,
+    pub(crate) lags: usize,
+}
+
 /// For topics, by their first partition: the lag of a group without offsets. Valid only until the broker next changes.
 #[derive(Debug, Default)]
 pub(crate) struct TopicLags(HashMap<Option<PartitionKey>, u64>);
@@ -41,10 +48,23 @@ impl<'a> GroupQueries<'a> {
         Ok(self.progress_at(key, place))
     }
 
+    /// The position of a group with this committed offset.
+    pub(crate) fn progress_in(self, key: PartitionKey, committed: Option<i64>) -> GroupProgress {
+        let log = self.store.logs().log(key);
+        let (earliest, latest) = log.map_or((0, 0), |log| {
+            (log.log_start_offset(), log.last_stable_offset())
+        });
+        GroupProgress {
+            committed,
+            next: committed.unwrap_or(earliest).max(earliest),
+            latest,
+        }
+    }
+
     /// For a share group, the committed offset is its start offset, and `next` is as far from the end as it has unfinished records.
     fn progress_at(self, key: PartitionKey, place: Place<'_>) -> GroupProgress {
         let committed = self.groups.committed.get(place).map(|commit| commit.offset);
-        let mut progress = self.store.progress_in(key, committed);
+        let mut progress = self.progress_in(key, committed);
         if let Some(share) = self.share_progress(place.group, place.topic, place.partition) {
             progress.committed = Some(share.start);
             progress.next = progress.latest.saturating_sub_unsigned(share.lag());
@@ -63,7 +83,7 @@ impl<'a> GroupQueries<'a> {
         let keys = self.store.logs().partition_keys(topic);
         let lag = |key: &PartitionKey, committed| {
             work::charge(work::ITEM);
-            self.store.progress_in(*key, committed).lag()
+            self.progress_in(*key, committed).lag()
         };
         let total = *lags
             .0
@@ -121,7 +141,7 @@ impl<'a> GroupQueries<'a> {
                 topic,
                 partition,
                 offset,
-                lag: key.map_or(0, |key| self.store.progress_in(key, Some(offset)).lag()),
+                lag: key.map_or(0, |key| self.progress_in(key, Some(offset)).lag()),
             }
         })
     }
@@ -155,9 +175,8 @@ impl<'a> GroupQueries<'a> {
         })
     }
 
-    /// How many groups there are, and how many lags, except where groups are dormant. Beyond
-    /// `groups_max` groups, both are estimates.
-    pub(crate) fn lag_counts(self, groups_max: usize) -> (usize, usize) {
+    /// Beyond `groups_max` groups, both counts are estimates.
+    pub(crate) fn lag_counts(self, groups_max: usize) -> LagCounts {
         let (mut groups, mut offsets) = (self.groups.group_count(), self.groups.committed.count());
         let mut lags = 0;
         for group in self.groups.group_ids(b"").take(groups_max) {
@@ -172,7 +191,8 @@ impl<'a> GroupQueries<'a> {
                 }
             }
         }
-        (groups, lags.max(offsets))
+        let lags = lags.max(offsets);
+        LagCounts { groups, lags }
     }
 
     /// `None` unless it is a share group that has started in the partition.
@@ -184,7 +204,7 @@ impl<'a> GroupQueries<'a> {
     ) -> Option<ShareProgress> {
         let group = std::str::from_utf8(group).ok()?;
         let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
-        let log = &self.store.partitions().get(id.key)?.log;
+        let log = self.store.logs().log(id.key)?;
         let isolation = self.share_isolation(group);
         self.groups
             .shares
@@ -284,7 +304,7 @@ impl<'a> GroupQueries<'a> {
     /// Refuses the name of a group that nobody ever used.
     pub(crate) fn check_known(self, group: &[u8]) -> Result<(), RequestError> {
         self.groups.check_group_name(group)?;
-        self.store.check_commits()?;
+        self.check_commits()?;
         if !self.groups.is_unknown(group) || self.groups.group_view(group).is_some() {
             return Ok(());
         }

@@ -4,6 +4,7 @@ pub(super) mod dead_letters;
 pub(super) mod holders;
 pub(super) mod idle_groups;
 pub(super) mod lag;
+mod loading;
 mod queue_retention;
 pub(super) mod unfinished;
 

@@ -165,7 +165,7 @@ impl Groups {
             let mut parts = subscription.parts.iter().zip(0_u32..);
             let is_needed = parts.any(|(part, number)| {
                 let is_committed = || self.committed.get(subscription.place(number)).is_some();
-                part.is_underway || part.is_owed && !is_committed()
+                part.is_in_flight || part.keeps_start && !is_committed()
             });
             if !is_needed {
                 self.part_count -= std::mem::take(&mut subscription.parts).len();

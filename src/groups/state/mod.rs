@@ -41,7 +41,7 @@ use crate::api::{ConnectionId, ErrorCode, RequestError, counted, invalid_request
 use crate::configs::GROUP_NAME_BYTES_MAX;
 use committed::Committed;
 use committed::offset_record::{OffsetKey, Place};
-use line::rebalance::Underway;
+use line::rebalance::InFlight;
 use ownership::Ownership;
 
 pub(super) use line::member::{Acknowledged, Held, Member, Next};
@@ -90,19 +90,19 @@ impl Subscription {
 /// A partition, as the members of a subscription have it.
 #[derive(Debug, Default)]
 struct Part {
-    /// Whether records that a former owner was sent are in `Groups::underway`.
-    is_underway: bool,
+    /// Whether records that a former owner was sent are in `Groups::in_flight`.
+    is_in_flight: bool,
     /// The owner gets records only in later turns than this.
     after_turn: Option<u64>,
     /// Where the members began to read, if nothing was committed.
     start: Option<i64>,
     /// A former member got records from `start` on, and nothing was committed: the next owner begins there, too.
-    is_owed: bool,
+    keeps_start: bool,
 }
 
 impl Part {
     fn is_open(&self, turn: u64) -> bool {
-        !self.is_underway && self.after_turn.is_none_or(|after| turn > after)
+        !self.is_in_flight && self.after_turn.is_none_or(|after| turn > after)
     }
 }
 
@@ -120,7 +120,11 @@ pub(crate) enum Leave {
 }
 
 /// A user's name and the `token=` of a CONSUME, which identify a consumer across connections.
-pub(super) type Token = (Box<str>, u64);
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Token {
+    pub(crate) user: Box<str>,
+    pub(crate) number: u64,
+}
 
 /// The groups and offsets that the current request deletes. Empty between requests.
 #[derive(Debug, Default)]
@@ -142,13 +146,15 @@ pub(crate) struct Groups {
     /// How many members there were so far.
     joined: u64,
     /// What former owners were sent without acknowledgements, by connection, CONSUME and partition.
-    underway: BTreeMap<(ConnectionId, ConsumeId, u32), Underway>,
+    in_flight: BTreeMap<(ConnectionId, ConsumeId, u32), InFlight>,
     /// The names of connections that consume or may begin to.
     names: HashMap<ConnectionId, Box<str>>,
     /// `token=` of each connection's last CONSUME.
     tokens: HashMap<ConnectionId, Token>,
     /// The committed offsets of all groups, with members or without.
     pub(super) committed: Committed,
+    /// Whether startup could not read the offsets and members, and no reload has read them since.
+    pub(super) is_unloaded: bool,
     /// When each group and queue last used each topic.
     pub(super) uses: uses::Uses,
     /// Kafka groups whose members assign the partitions.
@@ -270,9 +276,9 @@ impl Groups {
     }
 
     /// Whether a member is to be told of its partitions.
-    pub(crate) fn is_untold(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn has_new_assignment(&self, connection: ConnectionId) -> bool {
         let member = self.members.get(&connection);
-        member.is_some_and(|member| member.is_untold)
+        member.is_some_and(|member| member.has_new_assignment)
     }
 
     /// Members that can go on in the turn that begins.
@@ -376,9 +382,9 @@ impl Groups {
         for connection in &subscription.members {
             self.members.remove(connection);
         }
-        crate::util::work::charge(self.underway.len() * crate::util::work::ITEM);
-        self.underway
-            .retain(|_, underway| underway.subscription != id);
+        crate::util::work::charge(self.in_flight.len() * crate::util::work::ITEM);
+        self.in_flight
+            .retain(|_, in_flight| in_flight.subscription != id);
         if let Some(group) = self.by_name.get_mut(&subscription.group) {
             group.subscriptions.remove(&subscription.topic);
             if group.subscriptions.is_empty() {

@@ -49,7 +49,7 @@ impl Groups {
     /// Whether the offsets of a deleted topic are still being removed.
     #[inline]
     pub(crate) fn is_deleting_offsets(&self, topic: &[u8]) -> bool {
-        self.committed.forgotten.is_deleting(topic)
+        self.committed.tombstones.is_deleting(topic)
     }
 
     /// Removes a member of a Kafka group of either protocol.

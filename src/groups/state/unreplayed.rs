@@ -16,6 +16,27 @@ const RUNS_MAX: usize = 65_536;
 /// The newest letters of a queue that can be listed.
 pub(in crate::groups) const LISTED_MAX: usize = 20;
 
+/// The letters from the first one on for which there was no room among the runs.
+#[derive(Debug, Clone, Copy)]
+struct Overflow {
+    start: i64,
+    count: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::groups) struct Letter {
+    pub(in crate::groups) offset: i64,
+    pub(in crate::groups) timestamp: i64,
+}
+
+/// Where an offset lies among the located letters.
+struct Rank {
+    /// The number of those that were added below it.
+    preceding: u64,
+    /// The index of the first run that has a later one.
+    run: usize,
+}
+
 /// Consecutive letters of one queue.
 #[derive(Debug, Clone, Copy)]
 struct Run {
@@ -32,10 +53,8 @@ pub(in crate::groups) struct Letters {
     runs: VecDeque<Run>,
     /// The number of letters that were added to `runs`.
     located: u64,
-    /// The offset of the first letter for which `runs` had no room, and the number from there on.
-    overflow: Option<(i64, u64)>,
-    /// The offset and timestamp of the last ones.
-    newest: VecDeque<(i64, i64)>,
+    overflow: Option<Overflow>,
+    newest: VecDeque<Letter>,
     /// Whether the current pass has found that the queue still names the topic.
     pub(in crate::groups) is_used: bool,
 }
@@ -60,7 +79,7 @@ impl Letters {
     /// Whether it knows the letters from this offset to [`Self::next_offset`].
     pub(in crate::groups) fn covers(&self, offset: i64) -> bool {
         (self.read.start..=self.read.end).contains(&offset)
-            && self.overflow.is_none_or(|(first, _)| offset <= first)
+            && self.overflow.is_none_or(|it| offset <= it.start)
     }
 
     /// Takes a letter of a read that began at `read_start`. A letter that is already known is
@@ -70,9 +89,12 @@ impl Letters {
             return;
         }
         self.read.end = offset + 1;
-        let continues_run = self.newest.back().is_some_and(|last| last.0 + 1 == offset);
-        if let Some((_, count)) = &mut self.overflow {
-            *count += 1;
+        let continues_run = self
+            .newest
+            .back()
+            .is_some_and(|last| last.offset + 1 == offset);
+        if let Some(overflow) = &mut self.overflow {
+            overflow.count += 1;
         } else if continues_run && !self.runs.is_empty() {
             self.located += 1;
         } else if self.runs.len() < RUNS_MAX {
@@ -82,12 +104,15 @@ impl Letters {
             });
             self.located += 1;
         } else {
-            self.overflow = Some((offset, 1));
+            self.overflow = Some(Overflow {
+                start: offset,
+                count: 1,
+            });
         }
         if self.newest.len() == LISTED_MAX {
             self.newest.pop_front();
         }
-        self.newest.push_back((offset, timestamp));
+        self.newest.push_back(Letter { offset, timestamp });
     }
 
     /// Ends a read, whose letters have all been added.
@@ -102,23 +127,22 @@ impl Letters {
         self.runs.get(index).map_or(self.located, |it| it.preceding)
     }
 
-    /// The number of located letters that were added below this offset, and the index of the first
-    /// run that has a later one.
-    fn rank(&self, offset: i64) -> (u64, usize) {
+    fn rank(&self, offset: i64) -> Rank {
         let after = self.runs.partition_point(|run| run.start <= offset);
         let end = self.preceding(after);
         let within = after.checked_sub(1).and_then(|index| {
             let run = self.runs.get(index)?;
             Some((run.preceding + offset.abs_diff(run.start), index))
         });
-        within.filter(|it| it.0 < end).unwrap_or((end, after))
+        let (preceding, run) = within.filter(|it| it.0 < end).unwrap_or((end, after));
+        Rank { preceding, run }
     }
 
     /// The number of letters from this offset on. It is exact if [`Self::covers`] the offset, and
     /// otherwise never too high.
     pub(in crate::groups) fn count_from(&self, offset: i64) -> u64 {
-        let overflow = self.overflow.filter(|(first, _)| offset <= *first);
-        self.located - self.rank(offset).0 + overflow.map_or(0, |(_, count)| count)
+        let overflow = self.overflow.filter(|it| offset <= it.start);
+        self.located - self.rank(offset).preceding + overflow.map_or(0, |it| it.count)
     }
 
     /// The number of letters within these offsets, as far as they are known.
@@ -128,7 +152,7 @@ impl Letters {
         } else if offsets.end >= self.read.end {
             self.count_from(offsets.start)
         } else {
-            self.rank(offsets.end).0 - self.rank(offsets.start).0
+            self.rank(offsets.end).preceding - self.rank(offsets.start).preceding
         }
     }
 
@@ -137,15 +161,18 @@ impl Letters {
         if !self.covers(offset) {
             return offset;
         }
-        match self.runs.get(self.rank(offset).1) {
+        match self.runs.get(self.rank(offset).run) {
             Some(run) => run.start.max(offset),
-            None => self.overflow.map_or(self.read.end, |(first, _)| first),
+            None => self.overflow.map_or(self.read.end, |it| it.start),
         }
     }
 
-    /// The offset and timestamp of the last [`LISTED_MAX`] letters from this offset on.
-    pub(in crate::groups) fn newest_from(&self, offset: i64) -> impl Iterator<Item = (i64, i64)> {
-        self.newest.iter().copied().filter(move |it| it.0 >= offset)
+    /// The last [`LISTED_MAX`] letters from this offset on.
+    pub(in crate::groups) fn newest_from(&self, offset: i64) -> impl Iterator<Item = Letter> {
+        self.newest
+            .iter()
+            .copied()
+            .filter(move |it| it.offset >= offset)
     }
 
     /// Forgets the letters before this offset, or starts again there if it is not covered.
@@ -154,8 +181,8 @@ impl Letters {
             *self = Self::new(offset);
             return;
         }
-        let (preceding, index) = self.rank(offset);
-        self.runs.drain(..index);
+        let Rank { preceding, run } = self.rank(offset);
+        self.runs.drain(..run);
         if let Some(first) = self.runs.front_mut() {
             (first.start, first.preceding) = (first.start.max(offset), preceding);
         }

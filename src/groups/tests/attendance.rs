@@ -3,28 +3,12 @@
 use super::built_in_retention::{DAY, HOUR, after_downtime, behind, earliest, fresh};
 use super::*;
 use crate::api::limits::GROUP_TOPICS;
-use crate::api::{CommittedOffset, Consume, Heartbeat, PartitionSet};
-use crate::diagnosis::{Cause, Diagnosis};
-use crate::fs::{Fs, OpenMode};
+use crate::api::{Consume, Heartbeat, PartitionSet};
+use crate::diagnosis::Cause;
 use crate::groups::tests::consume::{CONSUME, commit_at};
 use crate::groups::{Commit, Place};
 
 const MINUTE: Duration = Duration::from_mins(1);
-
-fn commit(rig: &mut Rig, group: &str, target: &str, offset: i64) {
-    let committed = CommittedOffset {
-        offset,
-        epoch: -1,
-        metadata: "".into(),
-    };
-    let now = rig.now();
-    let result =
-        rig.broker
-            .as_coordinator()
-            .commit_offset(group, target_of(target), &committed, now);
-    result.unwrap();
-    rig.turn();
-}
 
 /// A Kafka member of `g` subscribes, and leaves at once.
 fn visit(rig: &mut Rig, topics: &[&str]) {
@@ -51,16 +35,6 @@ fn has_group(rig: &Rig, group: &str) -> bool {
     rig.broker.groups().committed().has_group(group.as_bytes())
 }
 
-fn diagnosis(rig: &mut Rig) -> Diagnosis {
-    let mut identity = Identity::new(ALICE, "127.0.0.1:1".into());
-    let now = rig.now();
-    let mut gate = rig.broker.gate(now);
-    gate.caller(&mut identity)
-        .explain_group(b"g")
-        .unwrap()
-        .diagnosis
-}
-
 #[test]
 fn a_group_holds_records_for_five_weeks_of_uptime_and_its_offsets_for_400_days() {
     let mut rig = behind(&[]);
@@ -69,14 +43,14 @@ fn a_group_holds_records_for_five_weeks_of_uptime_and_its_offsets_for_400_days()
     rig.later(14 * DAY);
     assert_eq!(earliest(&mut rig), 1);
     assert_eq!(rig.warning("retention_group"), None);
-    let found = diagnosis(&mut rig);
+    let found = rig.diagnosis("g");
     assert_eq!(found.cause, Cause::NoMembers);
     let evidence = found.into_concerns(b"g").remove(0).evidence.unwrap();
-    assert!(evidence.contains("in t until 1973-02-09"), "{evidence}");
+    assert_contains(&evidence, "in t until 1973-02-09");
 
     rig.later(DAY);
     assert_eq!(earliest(&mut rig), 3);
-    let found = diagnosis(&mut rig);
+    let found = rig.diagnosis("g");
     assert_eq!((found.cause, found.rank), (Cause::Dormant, None));
     rig.later(364 * DAY);
     assert!(has_group(&rig, "g"));
@@ -89,19 +63,16 @@ fn a_dormant_group_that_returns_is_told_what_it_has_missed() {
     let mut rig = behind(&[]);
     rig.later(36 * DAY);
     visit(&mut rig, &["t"]);
-    assert_eq!(diagnosis(&mut rig).cause, Cause::RecordsDeleted);
+    assert_eq!(rig.diagnosis("g").cause, Cause::RecordsDeleted);
 }
 
 #[test]
 fn a_restore_does_not_revive_a_dormant_group() {
     let mut original = behind(&[]);
     original.later(36 * DAY);
-    let copy = original.mem.kill();
-    let mark = Path::new("/data/backup-copy");
-    copy.open(mark, OpenMode::CreateNew).unwrap();
-    let mut rig = Rig::start_at(copy, original.settings.clone(), original.now().wall_ms).unwrap();
+    let mut rig = original.restored(original.settings.clone(), original.now().wall_ms);
     rig.later(HOUR);
-    assert_eq!(diagnosis(&mut rig).cause, Cause::Dormant);
+    assert_eq!(rig.diagnosis("g").cause, Cause::Dormant);
 }
 
 #[test]
@@ -109,7 +80,7 @@ fn a_group_that_has_moved_gives_up_its_old_topic_across_restarts_and_added_parti
     let mut rig = behind(&[]);
     rig.put("new", "x");
     for week in 1..=58 {
-        commit(&mut rig, "g", "new", 1);
+        kafka_commit(&mut rig, "g", "new", 1);
         rig.later(Duration::from_hours(7 * 24 - 2));
         if week == 3 {
             rig.reply(&Request::Partitions(b"t", 2));
@@ -139,7 +110,7 @@ fn a_subscriber_holds_recent_records_where_it_has_no_offset_if_it_has_ever_commi
         rig.put("other", "x");
         rig.put("t", "x");
         if has_committed {
-            commit(&mut rig, "g", "other", 1);
+            kafka_commit(&mut rig, "g", "other", 1);
         }
         visit(&mut rig, &["t", "other"]);
         rig.later(MINUTE);
@@ -161,8 +132,7 @@ fn consume_holds_before_its_first_commit_until_its_group_is_deleted() {
     rig.broker.close(&rig.clock).unwrap();
     let mut rig = after_downtime(&rig, 8);
     assert_eq!(earliest(&mut rig), 0);
-    let now = rig.now();
-    rig.broker.as_coordinator().delete_group(b"g", now).unwrap();
+    delete_group(&mut rig, "g").unwrap();
     assert_eq!(earliest(&mut after_downtime(&rig, 0)), 1);
 }
 
@@ -173,7 +143,7 @@ fn a_consumer_that_assigns_itself_a_partition_holds_no_other() {
     for target in ["t/0", "t/1"] {
         rig.put(target, "x");
     }
-    commit(&mut rig, "g", "t/0", 0);
+    kafka_commit(&mut rig, "g", "t/0", 0);
     rig.later(8 * DAY);
     assert_eq!(rig.offsets("t"), [(0, 0, 1), (1, 1, 1)]);
 }
@@ -184,17 +154,17 @@ fn a_topic_without_a_stored_use_counts_from_the_last_use_of_its_group() {
     let mut rig = behind(&[]);
     rig.put("new", "x");
     rig.later(30 * DAY);
-    commit(&mut rig, "g", "new", 1);
+    kafka_commit(&mut rig, "g", "new", 1);
     let (log, now) = (crate::groups::OFFSETS, rig.now());
     let deleted = rig
         .broker
         .store_mut()
-        .append_state(log, b"=used g t", None, now);
+        .append_state(log, b"=used g t", None, &[], now);
     deleted.unwrap();
     rig.turn();
     let mut rig = after_downtime(&rig, 0);
     rig.later(34 * DAY);
-    commit(&mut rig, "g", "new", 1);
+    kafka_commit(&mut rig, "g", "new", 1);
     let mut rig = after_downtime(&rig, 0);
     assert_eq!(earliest(&mut rig), 1);
     rig.later(DAY);
@@ -206,13 +176,13 @@ fn a_topic_without_a_stored_use_counts_from_the_last_use_of_its_group() {
 fn uses_that_a_downgrade_has_left_behind_end_no_hold() {
     let mut rig = behind(&[]);
     rig.put("busy", "x");
-    commit(&mut rig, "g", "busy", 0);
+    kafka_commit(&mut rig, "g", "busy", 0);
     rig.later(HOUR);
     rig.later(30 * DAY);
     let (log, now) = (crate::groups::OFFSETS, rig.now());
     let store = rig.broker.store_mut();
     store
-        .append_state(log, b"g busy/0", Some(b"1"), now)
+        .append_state(log, b"g busy/0", Some(b"1"), &[], now)
         .unwrap();
     rig.turn();
     let mut rig = after_downtime(&rig, 0);
@@ -228,17 +198,13 @@ fn absent_readers_hold_no_more_than_the_free_space_and_the_largest_partition_giv
         let mut rig = fresh(configs);
         for (topic, count) in [("large", 8), ("small", 2), ("needed", 9)] {
             rig.create(topic, 1, &[("segment.bytes", "1010000")]);
-            for _ in 0..count {
-                rig.put(topic, &"x".repeat(1_000_000));
-            }
-            commit(&mut rig, "look", topic, 0);
+            rig.put_many(topic, count, &"x".repeat(1_000_000));
+            kafka_commit(&mut rig, "look", topic, 0);
         }
         rig.later(6 * DAY);
-        commit(&mut rig, "slow", "needed", 0);
-        rig.mem.set_capacity(Some(rig.mem.used_bytes() + 5_000_000));
-        for _ in 0..3 {
-            rig.later(DAY);
-        }
+        kafka_commit(&mut rig, "slow", "needed", 0);
+        rig.leave_free(5_000_000);
+        rig.later_in_steps(3, DAY);
         let starts = ["large", "small", "needed"].map(|topic| rig.offsets(topic)[0].1);
         assert_eq!(starts, [large_start, 0, 0]);
     }
@@ -248,11 +214,7 @@ fn add_groups(rig: &mut Rig, count: usize, topics: &[String]) {
     let now_ms = rig.now().wall_ms;
     for group in (0..count).map(|number| format!("run-{number:04}")) {
         for topic in topics {
-            let place = Place::new(group.as_bytes(), topic, 0);
-            rig.broker
-                .groups_mut()
-                .committed_mut()
-                .set(place, Commit::at(0), now_ms);
+            rig.add_offset(&group, topic, now_ms);
         }
     }
 }

@@ -1,9 +1,7 @@
 //! What stays where nobody has set `retention.ms`. `share/retention.rs` has the queues.
 
 use super::*;
-use crate::fs::{Fs, OpenMode};
 use crate::groups::tests::consume::commit_at;
-use crate::groups::{Commit, Place};
 
 pub(crate) const HOUR: Duration = Duration::from_hours(1);
 pub(crate) const DAY: Duration = Duration::from_hours(24);
@@ -15,10 +13,7 @@ const PATIENT: (&str, &str) = ("offsets.retention.minutes", "525600");
 const KAFKAS_WEEK: (&str, &str) = ("offsets.retention.minutes", "10080");
 
 fn start(mem: MemFs, configs: &[(&str, &str)], wall_ms: i64) -> Rig {
-    let mut settings = settings(FsyncPolicy::Always);
-    let configs = configs.iter();
-    settings.configs = configs.map(|it| (it.0.into(), it.1.into())).collect();
-    Rig::start_at(mem, settings, wall_ms).unwrap()
+    Rig::start_at(mem, configured(FsyncPolicy::Always, configs), wall_ms).unwrap()
 }
 
 pub(crate) fn fresh(configs: &[(&str, &str)]) -> Rig {
@@ -33,25 +28,11 @@ pub(crate) fn after_downtime(rig: &Rig, days: i64) -> Rig {
     rig
 }
 
-fn put_at(rig: &mut Rig, timestamp: i64) {
-    let payload = Payload::Record {
-        timestamp: Some(timestamp),
-        key: None,
-        value: Some(b"x"),
-        headers: &[],
-    };
-    let now = rig.now();
-    rig.broker.append(target_of("t"), &payload, now).unwrap();
-    rig.turn();
-}
-
 /// The topic `t` has three segments of one record, and the group `g` has read the first.
 pub(crate) fn behind(configs: &[(&str, &str)]) -> Rig {
     let mut rig = fresh(configs);
     rig.create("t", 1, &[("segment.bytes", "150")]);
-    for _ in 0..3 {
-        rig.put("t", &"x".repeat(80));
-    }
+    rig.put_many("t", 3, &"x".repeat(80));
     commit_at(&mut rig, "g", 1);
     rig
 }
@@ -69,7 +50,7 @@ fn the_week_counts_from_arrival_whatever_the_timestamp() {
     for age_ms in [999 * DAY_MS, 30 * DAY_MS, -3_000_000] {
         let mut rig = fresh(&[]);
         let timestamp = rig.now().wall_ms - age_ms;
-        put_at(&mut rig, timestamp);
+        rig.put_at("t", timestamp, b"x");
         assert_eq!(rig.warning("retention_old_timestamps"), None);
         let mut rig = after_downtime(&rig, 6);
         rig.later(22 * HOUR);
@@ -83,7 +64,7 @@ fn the_week_counts_from_arrival_whatever_the_timestamp() {
 fn timestamps_that_stand_still_do_not_keep_a_segment_open() {
     let mut rig = fresh(&[]);
     for _ in 0..17 {
-        put_at(&mut rig, 5);
+        rig.put_at("t", 5, b"x");
         rig.later(DAY);
     }
     assert!(earliest(&mut rig) > 0);
@@ -94,7 +75,7 @@ fn an_arrival_by_a_clock_that_was_a_year_ahead_does_not_stop_retention() {
     let mut rig = start(MemFs::new(), &[], 1365 * DAY_MS);
     rig.create("t", 1, &[("segment.bytes", "14")]);
     for _ in 0..2 {
-        put_at(&mut rig, 1000 * DAY_MS);
+        rig.put_at("t", 1000 * DAY_MS, b"x");
     }
     let mut rig = after_downtime(&rig, -365);
     assert_eq!(earliest(&mut rig), 0);
@@ -106,7 +87,7 @@ fn an_arrival_by_a_clock_that_was_a_year_ahead_does_not_stop_retention() {
 fn a_start_with_a_clock_that_is_behind_does_not_age_records() {
     let mut rig = fresh(&[]);
     rig.mem.set_time(1000 * DAY_MS);
-    put_at(&mut rig, 900 * DAY_MS);
+    rig.put_at("t", 900 * DAY_MS, b"x");
     let rig = after_downtime(&rig, -365);
     assert_eq!(earliest(&mut after_downtime(&rig, 365)), 0);
 }
@@ -115,7 +96,7 @@ fn a_start_with_a_clock_that_is_behind_does_not_age_records() {
 fn restarts_do_not_renew_an_arrival_that_a_copy_has_lost() {
     let mut rig = fresh(&[]);
     rig.mem.set_time(0);
-    put_at(&mut rig, 1000 * DAY_MS);
+    rig.put_at("t", 1000 * DAY_MS, b"x");
     for (days, expected) in [(3, 0), (6, 0), (2, 1)] {
         rig = after_downtime(&rig, days);
         assert_eq!(earliest(&mut rig), expected, "{days}");
@@ -160,8 +141,7 @@ fn a_reset_during_a_pass_keeps_its_records() {
     commit_at(&mut rig, "g", 3);
     rig.pass(8 * DAY);
     while rig.broker.store().retention().awaits_holds().is_none() {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
     }
     commit_at(&mut rig, "g", 0);
     rig.later(HOUR);
@@ -172,9 +152,9 @@ fn a_reset_during_a_pass_keeps_its_records() {
 fn nothing_expires_while_the_groups_are_not_loaded() {
     let mut rig = behind(&[PATIENT]);
     commit_at(&mut rig, "g", 3);
-    rig.broker.store_mut().set_groups_unloaded(true);
+    rig.broker.groups_mut().is_unloaded = true;
     rig.later(8 * DAY);
-    rig.broker.store_mut().set_groups_unloaded(false);
+    rig.broker.groups_mut().is_unloaded = false;
     assert_eq!(earliest(&mut rig), 0);
     rig.later(HOUR);
     assert_eq!(earliest(&mut rig), 3);
@@ -183,22 +163,13 @@ fn nothing_expires_while_the_groups_are_not_loaded() {
 #[test]
 fn appends_that_leave_the_disk_low_end_the_wait_for_the_largest_partition_first() {
     let mut rig = behind(&[PATIENT]);
-    for _ in 0..4 {
-        rig.put("large", &"x".repeat(1_000_000));
-    }
-    let place = Place::new(b"g", "large", 0);
-    let (commit, now_ms) = (Commit::at(0), rig.now().wall_ms);
-    rig.broker
-        .groups_mut()
-        .committed_mut()
-        .set(place, commit, now_ms);
+    rig.put_many("large", 4, &"x".repeat(1_000_000));
+    rig.add_offset("g", "large", rig.now().wall_ms);
     rig.create("new", 1, &[]);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 2_500_000));
+    rig.leave_free(2_500_000);
     rig.later(8 * DAY);
     assert_eq!(rig.offsets("large"), [(0, 0, 4)]);
-    for _ in 0..2 {
-        rig.put("new", &"x".repeat(1_040_000));
-    }
+    rig.put_many("new", 2, &"x".repeat(1_040_000));
     rig.later(Duration::from_secs(1));
     assert_eq!(rig.offsets("large"), [(0, 4, 4)]);
     assert_eq!(earliest(&mut rig), 1, "there is room again");
@@ -271,13 +242,14 @@ fn a_start_that_sets_the_same_week_warns_of_the_held_records() {
     let rig = after_downtime(&behind(&[]), 8);
     let rig = start(rig.mem.kill(), &[("retention.ms", "7d")], rig.now().wall_ms);
     let warning = rig.warning("retention_lowered").unwrap();
-    for part in [
-        "the built-in default to 7 days",
-        "2 records from t",
-        "retention.ms=default",
-    ] {
-        assert!(warning.contains(part), "{warning}");
-    }
+    assert_contains_all(
+        &warning,
+        &[
+            "the built-in default to 7 days",
+            "2 records from t",
+            "retention.ms=default",
+        ],
+    );
 }
 
 #[test]
@@ -285,10 +257,8 @@ fn a_restored_broker_with_a_set_value_keeps_the_held_records_for_a_day() {
     for value in ["7d", "8d"] {
         let mut original = after_downtime(&behind(&[]), 9);
         original.put("t", &"y".repeat(80));
-        let copy = original.mem.kill();
-        let mark = Path::new("/data/backup-copy");
-        copy.open(mark, OpenMode::CreateNew).unwrap();
-        let mut rig = start(copy, &[("retention.ms", value)], original.now().wall_ms);
+        let settings = configured(FsyncPolicy::Always, &[("retention.ms", value)]);
+        let mut rig = original.restored(settings, original.now().wall_ms);
         rig.later(23 * HOUR);
         assert_eq!(earliest(&mut rig), 1, "{value}");
         rig.later(2 * HOUR);
@@ -301,20 +271,14 @@ fn a_pass_visits_5000_groups_once_and_only_for_expired_records() {
     let mut rig = behind(&[PATIENT]);
     let now_ms = rig.now().wall_ms;
     for number in 0..5000 {
-        let group = format!("group-{number}");
-        let place = Place::new(group.as_bytes(), "t", 0);
-        rig.broker
-            .groups_mut()
-            .committed_mut()
-            .set(place, Commit::at(0), now_ms);
+        rig.add_offset(&format!("group-{number}"), "t", now_ms);
     }
     let mut searches_in_a_pass = |wait: Duration| {
         rig.pass(wait);
         let mut searches = 0;
         while rig.broker.store().retention().next_deadline() <= rig.now().mono {
             searches += usize::from(rig.broker.store().retention().awaits_holds().is_some());
-            rig.turn();
-            rig.broker.tick(&rig.clock);
+            rig.turn_and_tick();
         }
         searches
     };
@@ -331,13 +295,14 @@ fn status_warns_in_the_last_fifth_before_a_set_value_expires_a_group_with_unread
     assert_eq!(rig.warning("retention_group"), None);
     rig.later(DAY);
     let warning = rig.warning("retention_group").unwrap();
-    for part in [
-        "group \"g\"",
-        "t/0, from offset 1 on.",
-        "raise offsets.retention.minutes",
-    ] {
-        assert!(warning.contains(part), "{warning}");
-    }
+    assert_contains_all(
+        &warning,
+        &[
+            "group \"g\"",
+            "t/0, from offset 1 on.",
+            "raise offsets.retention.minutes",
+        ],
+    );
     commit_at(&mut rig, "g", 1);
     assert_eq!(rig.warning("retention_group"), None);
 }

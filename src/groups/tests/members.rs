@@ -22,15 +22,14 @@ pub(crate) fn join(group: &str) -> crate::api::Join<'_> {
 
 #[test]
 fn a_group_of_kafka_clients_is_shown_and_not_forgotten_while_they_are_there() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "t", 1);
     let now = rig.clock.now();
     assert!(rig.broker.join_group(ALICE, &join("mail"), now).is_none());
     let groups = &rig.broker.groups();
     assert!(groups.group_ids(b"").eq([b"mail"]));
     assert_eq!(groups.group_summary(b"mail").members, 1);
     let error = rig.error(&Request::Forget(b"mail"));
-    assert!(error.message.contains("has 1 consumer;"), "{error}");
+    assert_contains(&error.message, "has 1 consumer;");
 }
 
 #[test]
@@ -71,10 +70,7 @@ fn a_client_that_only_has_an_id_does_not_keep_a_deleted_group() {
     request.asks_for_id = true;
     rig.broker.join_group(ALICE, &request, now);
     assert_eq!(rig.broker.groups().group_count(), 1);
-    rig.broker
-        .as_coordinator()
-        .delete_group(b"mail", now)
-        .unwrap();
+    delete_group(&mut rig, "mail").unwrap();
     assert_eq!(rig.broker.groups().group_count(), 0);
 }
 

@@ -129,7 +129,7 @@ pub(in crate::net) fn commit_delivered(
         connection.session.pop_auto_commit(delivered_bytes)
     {
         // This commits `next_offset` for the group of that CONSUME.
-        broker.taken(id, consume, partition, next_offset, now);
+        broker.note_delivered(id, consume, partition, next_offset, now);
         has_committed = true;
     }
     has_committed

@@ -99,7 +99,7 @@ impl<T: Transport> Server<T> {
     #[cfg(test)]
     pub(crate) fn set_bulk_bytes(&mut self, bytes: usize) {
         self.bulk.large_bytes = bytes;
-        self.broker.defer_small_appends();
+        self.broker.store_mut().defer_small_appends();
     }
 
     /// Takes input from bulk connections, round robin.

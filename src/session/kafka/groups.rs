@@ -8,7 +8,7 @@ use crate::api::{
     MemberAnswer, RequestError, outcome,
 };
 use crate::auth::{Operation, Resource};
-use crate::broker::Caller;
+use crate::broker::{Caller, SyncProtocol};
 use crate::protocol::wire::messages::groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, DescribedGroup, DescribedMember, HeartbeatRequest, HeartbeatResponse,
@@ -67,13 +67,16 @@ pub(super) fn sync_group(request: &SyncGroupRequest<'_>, context: &mut Context<'
     let assignments: Vec<(&str, &[u8])> = assignments
         .map(|share| (share.member_id, share.assignment))
         .collect();
-    let said = (request.protocol_type, request.protocol_name);
-    let result = if context.call.version >= SYNC_WITH_PROTOCOL && said.0.and(said.1).is_none() {
+    let (kind, name) = (request.protocol_type, request.protocol_name);
+    let protocol = SyncProtocol { kind, name };
+    let result = if context.call.version >= SYNC_WITH_PROTOCOL && kind.and(name).is_none() {
         Err(GroupFault::InconsistentProtocol.into())
     } else {
-        context.caller.sync_group(&membership, said, &assignments)
+        context
+            .caller
+            .sync_group(&membership, protocol, &assignments)
     };
-    let named = [said.0, said.1].map(|name| name.map(str::to_owned));
+    let named = [kind, name].map(|name| name.map(str::to_owned));
     MemberRequest::new(request.group_id, Some(named)).respond(&result, context)
 }
 

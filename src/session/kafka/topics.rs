@@ -332,7 +332,7 @@ fn find_or_create(name: &str, may_create: bool, caller: &mut Caller<'_>) -> Resu
             // A topic of this name is still being removed.
             return Err(ErrorCode::LEADER_NOT_AVAILABLE);
         }
-        caller.create_aside(topic, &[configs::BATCHES])?;
+        caller.create_automatically(topic, &[configs::BATCHES])?;
     }
     caller
         .partition_count(topic)

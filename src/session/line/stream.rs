@@ -105,8 +105,8 @@ pub(super) fn push(is_behind: bool, context: &mut Context<'_>) -> Step {
     }
     let lines = &mut context.shared.tail_lines;
     let place = codec.tail_form().and_then(|form| {
-        let (key, partition, offset) = caller.own_read().tail_position()?;
-        Some(((key, offset, form), partition))
+        let at = caller.own_read().tail_position()?;
+        Some(((at.key, at.offset, form), at.number))
     });
     if let Some((bytes, end)) = place.and_then(|(key, _)| lines.encoded.get(&key))
         && caller
@@ -136,7 +136,7 @@ pub(super) fn push(is_behind: bool, context: &mut Context<'_>) -> Step {
         }
         (Resumed::Event(event), None) => {
             codec.encode_tail(&event, out.tail_mut());
-            if let Some(consume) = caller.commits_taken()
+            if let Some(consume) = caller.auto_committed_consume()
                 && let Some(end) = end_of(&event)
             {
                 let at = out.sent_total() + out.len();

@@ -137,10 +137,10 @@ fn many_small_topics_take_several_turns_too() {
     let names: Vec<String> = (0..MANY).map(|number| format!("t{number}")).collect();
     let topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
     bench.send(CREATE_TOPICS, 2, &create(&topics));
-    let made = bench.broker.store().topic_sizes().count();
+    let made = bench.broker.store().topics().len();
     assert!((1..=16).contains(&made), "{made} in one turn");
     bench.wait();
-    assert_eq!(bench.broker.store().topic_sizes().count(), names.len());
+    assert_eq!(bench.broker.store().topics().len(), names.len());
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     assert_eq!(bench.response(), results(&names));
 }

@@ -1,7 +1,7 @@
 //! Deleting files that retention, compaction and DELETE left, the big ones without stopping the loop.
 //!
 //! To free the blocks of a gigabyte takes a file system long, and a slow disk longer. So a big file is opened before its name goes, and
-//! while the handle is held it is shortened beside the event loop, a slice at a time: clients share the disk and its journal. A file
+//! while the handle is held it is shortened in the background, a slice at a time: clients share the disk and its journal. A file
 //! waits until no range of it (of its topic, after DELETE) is being sent, which `net/server/deleted_files.rs` limits. So many are held at a time; those beyond keep
 //! their names until it is their turn.
 //!
@@ -113,7 +113,7 @@ pub(in crate::store) struct Deletions {
     /// Readers hold all files: more are removed all the same, big ones in one piece.
     is_stuck: bool,
     /// Files that have a name until a time.
-    doomed: BTreeMap<Term, Doomed>,
+    scheduled: BTreeMap<Term, Scheduled>,
     /// Maps each file name to its deletion. A segment that is compacted twice leaves the same name twice; the later deletion owns it.
     /// The keys compare as bytes: a `PathBuf` is parsed into components for every comparison.
     owners: BTreeMap<OsString, Term>,
@@ -122,10 +122,15 @@ pub(in crate::store) struct Deletions {
     pub(in crate::store) in_use: Vec<Weak<File>>,
 }
 
-/// When files lose their names, and a number to tell those of one time apart.
-type Term = (Duration, u64);
+/// When files lose their names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Term {
+    due: Duration,
+    /// Orders those of one time.
+    serial: u64,
+}
 
-/// A slice of a file that is freed beside the loop.
+/// A slice of a file that is freed in the background.
 #[derive(Debug)]
 struct Cut {
     begun: Duration,
@@ -137,7 +142,7 @@ struct Cut {
 
 /// The files of a segment that was taken out.
 #[derive(Debug)]
-struct Doomed {
+struct Scheduled {
     paths: Vec<PathBuf>,
     /// The size of its .log, if retention deleted it.
     bytes: u64,
@@ -154,7 +159,7 @@ impl Deletions {
             due: Duration::ZERO,
             resting_until: Duration::ZERO,
             is_stuck: false,
-            doomed: BTreeMap::new(),
+            scheduled: BTreeMap::new(),
             owners: BTreeMap::new(),
             serial: 0,
             in_use: Vec::new(),
@@ -186,29 +191,36 @@ impl Deletions {
         due: Duration,
     ) {
         self.serial += 1;
-        let term = (due, self.serial);
+        let term = Term {
+            due,
+            serial: self.serial,
+        };
         for path in &paths {
             self.owners.insert(path.into(), term);
         }
         let lent = Rc::new(lent);
-        self.doomed.insert(term, Doomed { paths, bytes, lent });
+        self.scheduled
+            .insert(term, Scheduled { paths, bytes, lent });
     }
 
     /// Makes all files due that wait for their delay. Each refused append calls this, so it visits no file twice.
     pub(in crate::store) fn end_delays(&mut self) {
-        while let Some(entry) = self.doomed.last_entry()
-            && !entry.key().0.is_zero()
+        while let Some(entry) = self.scheduled.last_entry()
+            && !entry.key().due.is_zero()
         {
-            let (term, doomed) = entry.remove_entry();
-            let at_once = (Duration::ZERO, term.1);
-            for path in &doomed.paths {
+            let (term, scheduled) = entry.remove_entry();
+            let at_once = Term {
+                due: Duration::ZERO,
+                ..term
+            };
+            for path in &scheduled.paths {
                 if let Some(owner) = self.owners.get_mut(path.as_os_str())
                     && *owner == term
                 {
                     *owner = at_once;
                 }
             }
-            self.doomed.insert(at_once, doomed);
+            self.scheduled.insert(at_once, scheduled);
         }
     }
 
@@ -216,8 +228,8 @@ impl Deletions {
     pub(in crate::store) fn free_names(&mut self, fs: &Disk, paths: &[PathBuf]) {
         for path in paths {
             let term = self.owners.remove(path.as_os_str());
-            if let Some(doomed) = term.and_then(|term| self.doomed.get(&term)) {
-                let lent = Rc::clone(&doomed.lent);
+            if let Some(scheduled) = term.and_then(|term| self.scheduled.get(&term)) {
+                let lent = Rc::clone(&scheduled.lent);
                 self.remove(fs, path, &lent);
             }
         }
@@ -233,20 +245,28 @@ impl Deletions {
         let inside: Vec<OsString> = inside.cloned().collect();
         let forgotten = inside
             .iter()
-            .filter_map(|path| self.doomed.remove(&self.owners.remove(path)?));
-        forgotten.flat_map(|doomed| doomed.lent.to_vec()).collect()
+            .filter_map(|path| self.scheduled.remove(&self.owners.remove(path)?));
+        forgotten
+            .flat_map(|scheduled| scheduled.lent.to_vec())
+            .collect()
     }
 
     /// Files that wait for their end.
     pub(in crate::store) fn waiting(&self) -> usize {
-        let named = self.doomed.values().map(|doomed| doomed.paths.len());
+        let named = self
+            .scheduled
+            .values()
+            .map(|scheduled| scheduled.paths.len());
         self.held() + named.sum::<usize>()
     }
 
     /// The bytes that are about to be freed. Files that wait for their delay or for a reader do not count.
     pub(in crate::store) fn due_bytes(&self, mono: Duration) -> u64 {
-        let due = self.doomed.iter().take_while(|(term, _)| term.0 <= mono);
-        let named: u64 = due.map(|(_, doomed)| doomed.bytes).sum();
+        let due = self
+            .scheduled
+            .iter()
+            .take_while(|(term, _)| term.due <= mono);
+        let named: u64 = due.map(|(_, scheduled)| scheduled.bytes).sum();
         let free = self.files.iter().filter(|file| file.is_free());
         let nameless: u64 = free.map(|file| file.len).sum();
         named + nameless + self.cut.as_ref().map_or(0, |cut| cut.len)
@@ -306,7 +326,7 @@ impl Deletions {
     /// When [`Deletions::work`] has something to do; `None` for never.
     pub(in crate::store) fn next_deadline(&self) -> Option<Duration> {
         let nameless = (self.held() > 0).then_some(self.due);
-        let named = self.doomed.first_key_value().map(|((due, _), _)| *due);
+        let named = self.scheduled.first_key_value().map(|(term, _)| term.due);
         let named = named.filter(|_| !self.are_many() || self.is_stuck);
         let due = nameless.into_iter().chain(named).min();
         due.map(|due| due.max(self.resting_until))
@@ -321,7 +341,7 @@ impl Deletions {
     /// such file, removes the names of one segment whose time has come.
     pub(in crate::store) fn work(&mut self, fs: &Disk, mono: Duration) -> Option<Duration> {
         if self.held() == 0 || mono < self.due {
-            self.end_doomed(fs, mono);
+            self.remove_scheduled(fs, mono);
             return None;
         }
         let Some(cut) = self.cut.take_if(|cut| cut.work.is_over()) else {
@@ -362,19 +382,19 @@ impl Deletions {
     }
 
     /// Removes the files of one segment whose time has come.
-    fn end_doomed(&mut self, fs: &Disk, mono: Duration) {
+    fn remove_scheduled(&mut self, fs: &Disk, mono: Duration) {
         if self.are_many() && !self.is_stuck {
             return;
         }
-        let entry = self.doomed.first_entry();
-        let Some(entry) = entry.filter(|entry| entry.key().0 <= mono) else {
+        let entry = self.scheduled.first_entry();
+        let Some(entry) = entry.filter(|entry| entry.key().due <= mono) else {
             return;
         };
-        let (term, doomed) = entry.remove_entry();
-        for path in &doomed.paths {
+        let (term, scheduled) = entry.remove_entry();
+        for path in &scheduled.paths {
             if self.owners.get(path.as_os_str()) == Some(&term) {
                 self.owners.remove(path.as_os_str());
-                self.remove(fs, path, &doomed.lent);
+                self.remove(fs, path, &scheduled.lent);
             }
         }
     }

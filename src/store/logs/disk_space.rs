@@ -55,19 +55,26 @@ pub(crate) fn holding_bytes_max(room: u64, total: u64) -> u64 {
     }
 }
 
+/// The bytes of a file system.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::store) struct DiskSpace {
+    free: u64,
+    total: u64,
+}
+
 impl Logs {
     /// The free bytes above `--min-free-bytes`. An error is no sign of a full disk.
-    pub(crate) fn disk_room(&self) -> u64 {
+    pub(in crate::store) fn disk_room(&self) -> u64 {
         let free = self.data_dir.free_bytes().unwrap_or(u64::MAX);
         free.saturating_sub(self.settings.min_free_bytes)
     }
 
-    /// The free and total bytes of the disk, if it is full or nearly full.
-    pub(in crate::store) fn low_space(&self) -> Option<(u64, u64)> {
+    /// `None` unless the disk is full or nearly full.
+    pub(in crate::store) fn low_space(&self) -> Option<DiskSpace> {
         let total = self.fs.total_bytes(&self.settings.data_dir)?;
         let free = self.data_dir.free_bytes().ok()?;
         is_low_space(free.saturating_sub(self.settings.min_free_bytes), total)
-            .then_some((free, total))
+            .then_some(DiskSpace { free, total })
     }
 
     /// A larger partition must give up expired records although they are needed. That limit is 0
@@ -76,18 +83,19 @@ impl Logs {
         if self.exceeds_total() {
             return 0;
         }
-        self.low_space().map_or(u64::MAX, |(free, total)| {
-            let free = free.saturating_add(self.removals.files.due_bytes(Duration::MAX));
-            holding_bytes_max(free.saturating_sub(self.settings.min_free_bytes), total)
-        })
+        self.low_space()
+            .map_or(u64::MAX, |DiskSpace { free, total }| {
+                let free = free.saturating_add(self.removals.files.due_bytes(Duration::MAX));
+                holding_bytes_max(free.saturating_sub(self.settings.min_free_bytes), total)
+            })
     }
 
-    pub(crate) fn lacks_room_for_holds(&self, key: PartitionKey) -> bool {
+    pub(in crate::store) fn lacks_room_for_holds(&self, key: PartitionKey) -> bool {
         self.log(key).map_or(0, Log::bytes) > self.holding_bytes_max()
     }
 
     pub(in crate::store) fn disk_space_warning(&self) -> Option<String> {
-        let (free, total) = self.low_space()?;
+        let DiskSpace { free, total } = self.low_space()?;
         let min_free = self.settings.min_free_bytes;
         let limit = match min_free {
             0 => String::new(),

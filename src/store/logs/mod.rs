@@ -29,7 +29,7 @@ use crate::api::{PartitionKey, Traffic};
 use crate::configs::Overrides;
 use crate::fs::Disk;
 use crate::record::Records;
-use crate::storage::data_dir::{DataDir, Deletion, TopicUuid};
+use crate::storage::data_dir::{DataDir, Deletion};
 use crate::storage::{Log, LogContext};
 use crate::store::Settings;
 use crate::store::logs::admission::{Ownership, Space};
@@ -110,14 +110,6 @@ impl Logs {
 
     pub(crate) fn topic_of(&self, key: PartitionKey) -> Option<&Topic> {
         self.topics.get(self.partitions.get(key)?.topic)
-    }
-
-    pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
-        self.topics.named(name.as_bytes())
-    }
-
-    pub(crate) fn topic_by_uuid(&self, uuid: TopicUuid) -> Option<&Topic> {
-        self.topics.find_uuid(uuid)
     }
 
     /// Topic and number of a partition, for messages.

@@ -184,7 +184,7 @@ pub(crate) struct Partitions {
     /// Keys that are free from the end of the turn on.
     freed: Vec<PartitionKey>,
     /// The verdict of a key that never was.
-    undecided: Verdict,
+    pending: Verdict,
     len: u32,
 }
 
@@ -195,7 +195,7 @@ impl Partitions {
             verdicts: Vec::new(),
             free: Vec::new(),
             freed: Vec::new(),
-            undecided: undecided(),
+            pending: pending(),
             len: 0,
         }
     }
@@ -245,7 +245,10 @@ impl Partitions {
     }
 
     /// The keys of those that are wanted.
-    pub(crate) fn keys_of(&self, is_wanted: impl Fn(&Partition) -> bool) -> VecDeque<PartitionKey> {
+    pub(in crate::store) fn keys_of(
+        &self,
+        is_wanted: impl Fn(&Partition) -> bool,
+    ) -> VecDeque<PartitionKey> {
         (0..)
             .zip(&self.slots)
             .filter(|(_, slot)| slot.as_ref().is_some_and(&is_wanted))
@@ -257,7 +260,7 @@ impl Partitions {
         self.len += 1;
         let key = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
-            self.verdicts.push(undecided());
+            self.verdicts.push(pending());
             PartitionKey(u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX))
         });
         if let Some(slot) = self.slots.get_mut(index(key)) {
@@ -281,14 +284,14 @@ impl Partitions {
     }
 
     pub(crate) fn verdict(&self, key: PartitionKey) -> &Verdict {
-        self.verdicts.get(index(key)).unwrap_or(&self.undecided)
+        self.verdicts.get(index(key)).unwrap_or(&self.pending)
     }
 
     /// Frees the keys of partitions that are gone. Verdicts stay until the next flush of their partition replaces them.
     pub(in crate::store) fn end_turn(&mut self) {
         for key in self.freed.drain(..) {
             if let Some(verdict) = self.verdicts.get_mut(index(key)) {
-                *verdict = undecided();
+                *verdict = pending();
             }
             self.free.push(key);
         }
@@ -301,7 +304,7 @@ fn index(key: PartitionKey) -> usize {
 }
 
 /// The verdict on a run that no flush has seen: nobody can promise anything about it.
-fn undecided() -> Verdict {
+fn pending() -> Verdict {
     let error = RequestError::new(ErrorCode::Storage, "the append was not flushed");
     Verdict {
         good_below: i64::MIN,

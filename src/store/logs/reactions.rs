@@ -278,7 +278,7 @@ impl Logs {
         let is_transient =
             error.is_out_of_descriptors() || is_rebuilding && matches!(error, Error::Io { .. });
         let heard = self.last_heard;
-        let must_tell = matches!(
+        let must_notify = matches!(
             error,
             Error::Io {
                 operation: "read",
@@ -287,7 +287,7 @@ impl Logs {
         ) && !is_transient
             && (self.partitions.get_mut(key)).is_some_and(|found| found.warnings.is_due(heard));
         let (topic, number) = self.place(key);
-        if must_tell {
+        if must_notify {
             log::error!("topic={topic} partition={number}: {error}");
         }
         ReadError {

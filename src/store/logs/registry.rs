@@ -165,7 +165,7 @@ impl Topics {
 
     /// The topic last appended to, where that is its name.
     #[inline]
-    pub(crate) fn last_named(&self, name: &[u8]) -> Option<TopicId> {
+    pub(in crate::store) fn last_named(&self, name: &[u8]) -> Option<TopicId> {
         let last = self.last?;
         let topic = self.get(last)?;
         (topic.name.as_bytes() == name).then_some(last)

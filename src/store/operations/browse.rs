@@ -195,7 +195,7 @@ impl Store {
     ) -> Result<IndexRows, RequestError> {
         let rows = self
             .logs
-            .ask_log(target, |log| log.index_rows(segment, max))?;
+            .query_log(target, |log| log.index_rows(segment, max))?;
         rows.ok_or_else(|| {
             let words = format!("no segment begins at {segment}");
             RequestError::new(ErrorCode::OffsetOutOfRange, words)
@@ -212,7 +212,7 @@ impl Store {
         offset: i64,
         timestamp: Option<i64>,
     ) -> Result<LookupTrace, RequestError> {
-        self.logs.ask_log(target, |log| {
+        self.logs.query_log(target, |log| {
             let probes = log.index_probes(segment, offset)?;
             let time_row = timestamp.map(|time| log.time_row(segment, time));
             Ok((probes, time_row.transpose()?.flatten()))
@@ -228,7 +228,7 @@ impl Store {
         target: Target<'_>,
         base: Option<i64>,
     ) -> Result<Option<SegmentOverview>, RequestError> {
-        self.logs.ask_log(target, |log| {
+        self.logs.query_log(target, |log| {
             let Some(base) = log.segment_after(base) else {
                 return Ok(None);
             };
@@ -246,19 +246,22 @@ impl Store {
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<RetentionOutlook>, RequestError> {
-        self.logs.ask_log(target, Log::retention_outlook)
+        self.logs.query_log(target, Log::retention_outlook)
     }
 
     /// The timestamp of the first record at or after an offset. `None` if none can be read.
     pub(crate) fn timestamp_at(&mut self, target: Target<'_>, offset: i64) -> Option<i64> {
-        let found = self.logs.ask_log(target, |log| log.explain(offset)).ok()?;
+        let found = self
+            .logs
+            .query_log(target, |log| log.explain(offset))
+            .ok()?;
         (found.state != RecordState::Damaged).then_some(found.timestamp)
     }
 
     /// The first segment of a partition, unless it has none or cannot be read.
     pub(crate) fn oldest_segment(&mut self, target: Target<'_>, now: Now) -> Option<OldestSegment> {
         self.logs
-            .ask_log(target, |log| log.oldest_segment(now.wall_ms))
+            .query_log(target, |log| log.oldest_segment(now.wall_ms))
             .ok()?
     }
 
@@ -269,7 +272,7 @@ impl Store {
         target: Target<'_>,
         offset: i64,
     ) -> Result<(Option<&'static str>, i64), RequestError> {
-        self.logs.ask_log(target, |log| log.record_state(offset))
+        self.logs.query_log(target, |log| log.record_state(offset))
     }
 
     /// See [`Log::batch_around`].
@@ -279,7 +282,7 @@ impl Store {
         offset: i64,
     ) -> Result<Range<i64>, RequestError> {
         self.logs
-            .ask_log(target, |log| Ok(log.batch_around(offset)))
+            .query_log(target, |log| Ok(log.batch_around(offset)))
     }
 
     /// See [`Log::shared_batch`].
@@ -290,12 +293,12 @@ impl Store {
         offsets: Range<i64>,
     ) -> Result<Option<(Rc<Decoded>, bool)>, RequestError> {
         self.logs
-            .ask_log(target, |log| Ok(log.shared_batch(isolation, offsets)))
+            .query_log(target, |log| Ok(log.shared_batch(isolation, offsets)))
     }
 
     /// See [`Log::release_batch`]. Errors are left to the next read.
     pub(crate) fn release_batch(&mut self, target: Target<'_>, start: i64) {
-        _ = self.logs.ask_log(target, |log| {
+        _ = self.logs.query_log(target, |log| {
             log.release_batch(start);
             Ok(())
         });

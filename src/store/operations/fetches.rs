@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::api::{ConnectionId, FetchPart, Now, PartitionKey, RequestError, SmallList, Target};
 use crate::storage::{Log, Prefetch};
+use crate::store::Position;
 use crate::store::Store;
 use crate::store::read::batch_fetch::FetchOptions;
 use crate::store::read::batches::SlotResults;
@@ -92,8 +93,8 @@ impl Store {
         self.readers.jumps.found.remove(&(connection, key))
     }
 
-    /// The partition, its number and the offset that a tail reads next, if it has records.
-    pub(crate) fn tail_position(&mut self, reader: Reader<'_>) -> Option<(PartitionKey, u32, i64)> {
+    /// Where a tail reads next, if it has records.
+    pub(crate) fn tail_position(&mut self, reader: Reader<'_>) -> Option<Position> {
         self.readers.next_of_tail(&self.logs, reader)
     }
 

@@ -6,8 +6,22 @@ use std::ops::Range;
 use crate::api::{CrcMode, Now, PartitionKey};
 use crate::record::{Isolation, Records};
 use crate::storage::cleanup::lifetime::{CompactionBacklog, OldestSegment};
-use crate::storage::{BatchOrigin, Error, ReadLimits};
+use crate::storage::{BatchOrigin, Error, Prefetch, ReadLimits};
 use crate::store::Store;
+
+/// The limits of one read of dead letters.
+const LETTERS_MAX: u64 = 1024;
+const LETTER_BYTES_MAX: u64 = 256 << 10;
+
+#[derive(Debug)]
+pub(crate) enum LetterRead {
+    Read {
+        next_offset: i64,
+    },
+    /// The records are being loaded from the disk.
+    Later,
+    Unreadable,
+}
 
 #[derive(Debug)]
 pub(crate) enum SampleError {
@@ -50,6 +64,29 @@ impl Store {
         }
     }
 
+    /// As [`Self::sample`], without blocking on the disk. Like a replay, it passes over damage.
+    pub(crate) fn read_dead_letters(
+        &mut self,
+        key: PartitionKey,
+        offsets: Range<i64>,
+        records: &mut Records,
+    ) -> LetterRead {
+        let Range { start, end } = offsets;
+        if !self.prefetch(key, start, Prefetch::bytes(LETTER_BYTES_MAX)) {
+            return LetterRead::Later;
+        }
+        let limits = ReadLimits::new(LETTERS_MAX, LETTER_BYTES_MAX, true);
+        let isolation = Isolation::Committed;
+        match self.sample(key, isolation, offsets, limits, CrcMode::Check, records) {
+            Ok(next) | Err(SampleError::Damaged { next_offset: next }) if next > start => {
+                LetterRead::Read {
+                    next_offset: next.min(end),
+                }
+            }
+            _ => LetterRead::Unreadable,
+        }
+    }
+
     /// The batch that holds an offset. `None` if it cannot be read.
     pub(crate) fn batch_origin(&mut self, key: PartitionKey, offset: i64) -> Option<BatchOrigin> {
         self.logs.written(key).ok()?.log.batch_origin(offset).ok()
@@ -57,7 +94,7 @@ impl Store {
 
     /// `None` if the partition cannot be read. [`Self::preload_sealed`] keeps it short.
     pub(crate) fn log_ages(&mut self, key: PartitionKey, now: Now) -> Option<LogAges> {
-        let has_failed = self.has_compaction_failed(key);
+        let has_failed = self.upkeep.cleaner.has_failed(key);
         let log = &mut self.logs.written(key).ok()?.log;
         let mut ages = LogAges {
             oldest_segment: log.oldest_segment(now.wall_ms).ok()?,

@@ -64,14 +64,14 @@ impl Logs {
         checked.map_err(|error| self.explain_error(key, &error))
     }
 
-    pub(in crate::store) fn ask_log<T>(
+    pub(in crate::store) fn query_log<T>(
         &mut self,
         target: Target<'_>,
-        ask: impl FnOnce(&mut Log) -> Result<T, Error>,
+        query: impl FnOnce(&mut Log) -> Result<T, Error>,
     ) -> Result<T, RequestError> {
         let (key, _) = self.find_partition(target)?;
-        let answer = ask(&mut self.written(key)?.log);
-        answer.map_err(|error| self.explain_error(key, &error))
+        let result = query(&mut self.written(key)?.log);
+        result.map_err(|error| self.explain_error(key, &error))
     }
 
     /// Readers of a whole topic skip its offline partitions. This refuses them if there is no other.
@@ -117,7 +117,7 @@ impl Logs {
         now: Now,
     ) -> Result<Response, RequestError> {
         let timestamp = timestamp_of(time, now);
-        self.ask_log(target, |log| {
+        self.query_log(target, |log| {
             log.offset_at_time_isolated(reader.isolation, timestamp)
         })
         .map(Response::At)
@@ -131,7 +131,7 @@ impl Logs {
         now: Now,
     ) -> Result<Response, RequestError> {
         let at = self.position(target, from, Isolation::Uncommitted, now)?;
-        let explanation = Box::new(self.ask_log(target, |log| log.explain(at.offset))?);
+        let explanation = Box::new(self.query_log(target, |log| log.explain(at.offset))?);
         Ok(Response::Explained { explanation })
     }
 

@@ -44,7 +44,7 @@ impl Readers {
                 let at = logs.position(target, from, reader.isolation, now)?;
                 let limits = ReadLimits::new(max_records, max_bytes, reader.takes_parts());
                 let parked = Parked::Read(ParkedRead { at, limits, crc });
-                return self.answer_or_park(logs, reader, parked, (wait, now));
+                return self.respond_or_park(logs, reader, parked, (wait, now));
             }
             Request::Fetch {
                 target,
@@ -60,15 +60,15 @@ impl Readers {
                     portion,
                     counted: (0, at.offset),
                 });
-                return self.answer_or_park(logs, reader, parked, (wait, now));
+                return self.respond_or_park(logs, reader, parked, (wait, now));
             }
             Request::Tail(from) => return self.tail(logs, reader, from, now),
             Request::Offsets(target) => logs.offsets(reader, target),
             Request::At(target, time) => logs.at(reader, target, time, now),
             Request::Explain(target, from) => logs.explain(target, from, now),
-            Request::Segments(target) => {
-                logs.ask_log(target, Log::segments).map(Response::Segments)
-            }
+            Request::Segments(target) => logs
+                .query_log(target, Log::segments)
+                .map(Response::Segments),
             _ => Err(RequestError::new(
                 ErrorCode::BadArgument,
                 "an append is answered by the flush of its turn, not here",
@@ -87,7 +87,7 @@ impl Readers {
         now: Now,
     ) -> Result<Resumed, RequestError> {
         let before = parked;
-        let answer = self.try_answer(logs, reader, &mut parked, is_over);
+        let answer = self.try_respond(logs, reader, &mut parked, is_over);
         if answer.is_ok()
             && let Some(waiter) = self.waiters.get_mut(reader.connection)
         {
@@ -114,7 +114,7 @@ impl Readers {
         result
     }
 
-    fn answer_or_park(
+    fn respond_or_park(
         &mut self,
         logs: &mut Logs,
         reader: Reader<'_>,
@@ -122,7 +122,7 @@ impl Readers {
         (wait, now): (Duration, Now),
     ) -> Result<Handled, RequestError> {
         let before = parked;
-        let answer = self.try_answer(logs, reader, &mut parked, wait.is_zero());
+        let answer = self.try_respond(logs, reader, &mut parked, wait.is_zero());
         let must_retry = answer.as_ref().is_err_and(|failure| failure.is_transient);
         let wait = match answer {
             Ok(Some(part)) if parked.has_more_parts() => {
@@ -147,7 +147,7 @@ impl Readers {
     }
 
     /// The response, or `None` while there is too little to read and the deadline has not passed.
-    fn try_answer(
+    fn try_respond(
         &mut self,
         logs: &mut Logs,
         reader: Reader<'_>,

@@ -4,9 +4,7 @@ use super::Readers;
 use super::reader::Reader;
 use super::tail::{Lookups, Position, Tail};
 use super::waiters::Wait;
-use crate::api::{
-    ConnectionId, Now, OffsetSpec, PartitionKey, RequestError, Response, TailEvent, TailFrom,
-};
+use crate::api::{ConnectionId, Now, OffsetSpec, RequestError, Response, TailEvent, TailFrom};
 use crate::storage::Prefetch;
 use crate::store::logs::Logs;
 use crate::store::logs::reactions::ReadError;
@@ -81,7 +79,7 @@ impl Readers {
         &mut self,
         logs: &Logs,
         reader: Reader<'_>,
-    ) -> Option<(PartitionKey, u32, i64)> {
+    ) -> Option<Position> {
         let isolation = reader.isolation;
         let partitions = &logs.partitions;
         let waiter = self.waiters.get_mut(reader.connection)?;
@@ -95,8 +93,7 @@ impl Readers {
             let partition = partitions.get(position.key);
             partition.is_some_and(|partition| position.offset < partition.log.read_end(isolation))
         };
-        let (_, at) = tail.next(has_more)?;
-        Some((at.key, at.number, at.offset))
+        tail.next(has_more).map(|(_, at)| at)
     }
 
     /// Moves a tail past records that were encoded for another. `payload_bytes` is their payload, for STATS; 0 for damage.
@@ -174,19 +171,15 @@ impl Readers {
         reader: Reader<'_>,
     ) -> Result<Option<TailEvent>, ReadError> {
         self.look_up_starts(logs, reader)?;
-        while let Some((key, number, offset)) = self.next_of_tail(logs, reader)
+        while let Some(at) = self.next_of_tail(logs, reader)
+            && let Position { key, offset, .. } = at
             && self.prefetch(logs, reader, key, offset, Prefetch::Forwards)
             && logs.has_memory_to_read(reader, key, offset, u64::MAX)
         {
-            let at = Position {
-                key,
-                number,
-                offset,
-            };
             logs.written(key)?;
             let read = logs.read_event(reader, at, u64::MAX);
             let (next, event) = read.map_err(|error| logs.read_error(key, &error))?;
-            self.skip_tail(logs, reader.connection, number, next, 0);
+            self.skip_tail(logs, reader.connection, at.number, next, 0);
             // Without an event, only removed offsets were there.
             if event.is_some() || next <= offset || self.continue_skipping(logs, reader, key, next)
             {

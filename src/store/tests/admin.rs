@@ -20,13 +20,11 @@ fn partitions(topic: &str, count: u32) -> Request<'_> {
 
 #[test]
 fn alter_is_in_force_at_once_and_after_a_crash() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("flush.ms", "5")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &[("flush.ms", "5")]);
     rig.put("a", "as long as it likes");
     let done = rig.alter("a", &[("max.message.bytes", "3"), ("flush.ms", "default")]);
     assert!(matches!(done, Response::Done));
-    let error = rig.append("a", None, "four").unwrap_err();
-    assert_eq!(error.code, ErrorCode::MessageTooLarge);
+    assert_eq!(rig.refusal("a", "four"), ErrorCode::MessageTooLarge);
     rig.turn();
     let mut rig = rig.crashed();
     assert_eq!(
@@ -39,10 +37,7 @@ fn alter_is_in_force_at_once_and_after_a_crash() {
 
 #[test]
 fn alter_takes_all_or_nothing() {
-    let mut rig = Rig::with(Settings {
-        configs: vec![("max.compaction.lag.ms".into(), "100".into())],
-        ..settings(FsyncPolicy::Always)
-    });
+    let mut rig = Rig::with_defaults(FsyncPolicy::Always, &[("max.compaction.lag.ms", "100")]);
     rig.create("a", 1, &[]);
     for (configs, code) in [
         (
@@ -74,20 +69,19 @@ fn alter_takes_all_or_nothing() {
         (b"b", ErrorCode::UnknownTopic),
     ] {
         let configs = vec![("segment.bytes", "100")];
-        assert_eq!(rig.error(&Request::Alter { topic, configs }).code, code);
+        rig.expect_error(&Request::Alter { topic, configs }, code);
     }
     let error = rig.error(&create("c", None, &[("min.compaction.lag.ms", "101")]));
-    assert_eq!(error.code, ErrorCode::InvalidConfig);
-    assert!(
-        error.message.contains("min.compaction.lag.ms=101"),
-        "{error}"
+    assert_error(
+        &error,
+        ErrorCode::InvalidConfig,
+        "min.compaction.lag.ms=101",
     );
 }
 
 #[test]
 fn a_shorter_flush_interval_counts_for_what_waits_already() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[("flush.ms", "20000")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("flush.ms", "20000")]);
     rig.put("a", "x");
     let now = rig.now().mono;
     assert_eq!(rig.deadline(), Some(now + Duration::from_secs(20)));
@@ -105,18 +99,10 @@ fn alter_at_every_fault_and_crash_gives_the_old_or_the_new() {
     for kind in [FaultKind::Io, FaultKind::IoAfter, FaultKind::NoSpace] {
         for from_then_on in [false, true] {
             for at in 0.. {
-                let mut rig = Rig::new(FsyncPolicy::Always);
-                rig.create("a", 1, &[]);
-                rig.put("a", "x");
-                rig.fs.arm(Fault {
-                    at,
-                    from_then_on,
-                    kind,
-                    reads: false,
-                });
+                let mut rig = Rig::with_record(FsyncPolicy::Always, "x");
+                rig.fs.arm(fault(at, kind, from_then_on));
                 let response = rig.alter("a", &[("segment.bytes", "100")]);
-                let struck = rig.fs.struck();
-                rig.fs.disarm();
+                let struck = rig.disarm();
                 let is_done = matches!(response, Response::Done);
                 let source = if is_done {
                     ConfigSource::Topic
@@ -124,8 +110,7 @@ fn alter_at_every_fault_and_crash_gives_the_old_or_the_new() {
                     ConfigSource::Default
                 };
                 assert_eq!(config(&mut rig, "a", "segment.bytes").1, source);
-                let mut crashed =
-                    Rig::start(rig.mem.crash(&mut |_| 0), rig.settings.clone()).unwrap();
+                let mut crashed = rig.crashed();
                 assert_eq!(crashed.values("a"), ["x"]);
                 if is_done {
                     assert_eq!(config(&mut crashed, "a", "segment.bytes").1, source);
@@ -161,11 +146,7 @@ fn partitions_only_grow_and_keep_to_the_limits() {
         ("b", 3, ErrorCode::UnknownTopic),
         ("__transaction_state", 3, ErrorCode::InvalidTopic),
     ] {
-        assert_eq!(
-            rig.error(&partitions(topic, count)).code,
-            code,
-            "{topic} {count}"
-        );
+        rig.expect_error(&partitions(topic, count), code);
     }
     assert!(matches!(rig.reply(&partitions("a", 5)), Response::Done));
     assert_eq!(rig.put("a/4", "x"), (4, 0));
@@ -177,8 +158,7 @@ fn partitions_only_grow_and_keep_to_the_limits() {
 
 #[test]
 fn a_write_without_a_partition_uses_the_new_ones() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
     assert_eq!(rig.put("a", "x"), (0, 0));
     rig.reply(&partitions("a", 3));
     let mut used = std::collections::BTreeSet::new();
@@ -192,8 +172,7 @@ fn a_write_without_a_partition_uses_the_new_ones() {
 
 #[test]
 fn a_tail_of_all_partitions_gets_the_new_ones_from_their_start() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
     rig.handle(BOB, &Request::Tail(TailFrom::All(b"a", OffsetSpec::Latest)));
     rig.handle(CAROL, &tail("a/0", OffsetSpec::Latest));
     rig.reply(&partitions("a", 3));
@@ -218,22 +197,13 @@ fn partitions_at_every_fault_and_crash_are_as_before_or_all_there() {
     for kind in [FaultKind::Io, FaultKind::IoAfter, FaultKind::NoSpace] {
         for from_then_on in [false, true] {
             for at in 0.. {
-                let mut rig = Rig::new(FsyncPolicy::Always);
-                rig.create("a", 1, &[]);
-                rig.put("a", "x");
-                rig.fs.arm(Fault {
-                    at,
-                    from_then_on,
-                    kind,
-                    reads: false,
-                });
+                let mut rig = Rig::with_record(FsyncPolicy::Always, "x");
+                rig.fs.arm(fault(at, kind, from_then_on));
                 let response = rig.reply(&partitions("a", 3));
-                let struck = rig.fs.struck();
-                rig.fs.disarm();
+                let struck = rig.disarm();
                 let is_done = matches!(response, Response::Done);
                 assert_eq!(rig.offsets("a").len(), if is_done { 3 } else { 1 });
-                let mut crashed =
-                    Rig::start(rig.mem.crash(&mut |_| 0), rig.settings.clone()).unwrap();
+                let mut crashed = rig.crashed();
                 let count = crashed.offsets("a").len();
                 assert!(
                     count == 3 || (count == 1 && !is_done),
@@ -261,19 +231,12 @@ fn partitions_at_every_fault_and_crash_are_as_before_or_all_there() {
 
 #[test]
 fn a_record_without_a_key_creates_no_topic_that_would_be_compacted() {
-    let mut rig = Rig::with(Settings {
-        configs: vec![("cleanup.policy".into(), "compact".into())],
-        ..settings(FsyncPolicy::Always)
-    });
-    let error = rig.append("a", None, "x").unwrap_err();
-    assert_eq!(error.code, ErrorCode::InvalidRecord);
+    let mut rig = Rig::with_defaults(FsyncPolicy::Always, &[("cleanup.policy", "compact")]);
+    assert_eq!(rig.refusal("a", "x"), ErrorCode::InvalidRecord);
     assert_eq!(rig.topic_names(), [] as [&str; 0]);
     rig.append("a", Some("k"), "x").unwrap();
     rig.turn();
-    assert_eq!(
-        rig.append("a", None, "x").unwrap_err().code,
-        ErrorCode::InvalidRecord
-    );
+    assert_eq!(rig.refusal("a", "x"), ErrorCode::InvalidRecord);
     rig.alter("a", &[("cleanup.policy", "delete")]);
     rig.append("a", None, "x").unwrap();
 }
@@ -284,10 +247,10 @@ fn validating_a_change_of_the_schemas_topic_gives_the_refusal_of_the_change() {
     rig.broker.reserve_schemas(true);
     rig.create("_schemas", 1, &[("cleanup.policy", "compact")]);
     rig.put_keyed("_schemas/0", "key", Some("value"));
-    let mut identity = crate::broker::Identity::new(ConnectionId(0), "".into());
-    let mut gate = rig.broker.gate(rig.now());
-    let caller = gate.caller(&mut identity);
-    let check = |policy| caller.check_alter(b"_schemas", &[("cleanup.policy", policy)]);
+    let mut check = |policy| {
+        let configs = [("cleanup.policy", policy)];
+        rig.call(ALICE, |caller| caller.check_alter(b"_schemas", &configs))
+    };
     check("compact").unwrap();
     let refusal = check("delete").unwrap_err();
     assert!(refusal.message.contains("another cleanup.policy"));
@@ -310,8 +273,7 @@ fn a_state_topic_that_is_created_by_its_use_has_one_compacted_partition() {
             } else {
                 let now = rig.now();
                 rig.broker
-                    .as_coordinator()
-                    .create_aside(topic.as_bytes(), &[], now)
+                    .create_automatically(topic.as_bytes(), &[], now)
                     .unwrap();
             }
             assert_eq!(rig.offsets(topic).len(), partitions, "{topic}");

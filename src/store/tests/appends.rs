@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::api::Batch;
-use crate::fs::Fs;
 use crate::util::murmur2;
 
 fn batch(payloads: &[(Option<&str>, &str)]) -> Vec<u8> {
@@ -24,15 +23,17 @@ fn append_batch(
 ) -> Result<Run, RequestError> {
     let bytes = batch(payloads);
     let batch = Batch::parse(u32::try_from(payloads.len()).unwrap(), &bytes).unwrap();
-    let now = rig.now();
-    rig.broker
-        .append(target_of(target), &Payload::Batch(batch), now)
+    rig.append_payload(target, &Payload::Batch(batch))
+}
+
+fn stored_below(good_below: i64) -> Verdict {
+    let error = None;
+    Verdict { good_below, error }
 }
 
 #[test]
 fn offsets_count_up_per_partition_and_a_turn_decides_them_together() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 2);
     let runs = [
         rig.append("a/0", None, "x").unwrap(),
         rig.append("a/1", None, "y").unwrap(),
@@ -55,20 +56,8 @@ fn offsets_count_up_per_partition_and_a_turn_decides_them_together() {
     assert!(runs[0].key == runs[2].key && runs[0].key != runs[1].key);
     let syncs = rig.stat("fsyncs_total");
     rig.flush();
-    assert_eq!(
-        *rig.broker.verdict(&runs[0]),
-        Verdict {
-            good_below: 4,
-            error: None
-        }
-    );
-    assert_eq!(
-        *rig.broker.verdict(&runs[1]),
-        Verdict {
-            good_below: 1,
-            error: None
-        }
-    );
+    assert_eq!(*rig.broker.verdict(&runs[0]), stored_below(4));
+    assert_eq!(*rig.broker.verdict(&runs[1]), stored_below(1));
     rig.broker.end_turn();
     assert_eq!(
         rig.stat("fsyncs_total") - syncs,
@@ -81,8 +70,7 @@ fn offsets_count_up_per_partition_and_a_turn_decides_them_together() {
 
 #[test]
 fn a_key_chooses_by_murmur2_and_no_key_sticks() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 10, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 10);
     let run = rig.append("a", Some("21"), "x").unwrap();
     assert_eq!(run.partition, murmur2::partition_of(b"21", 10));
     assert_eq!(
@@ -109,8 +97,7 @@ fn a_key_chooses_by_murmur2_and_no_key_sticks() {
 
 #[test]
 fn a_batch_goes_where_all_its_keys_belong_and_is_refused_where_that_is_no_one_place() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("one", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "one", 1);
     rig.create("two", 2, &[]);
     assert!(append_batch(&mut rig, "one", &[(Some("k"), "v")]).is_ok());
     assert!(append_batch(&mut rig, "two", &[(None, "v"), (None, "w")]).is_ok());
@@ -128,14 +115,12 @@ fn a_batch_goes_where_all_its_keys_belong_and_is_refused_where_that_is_no_one_pl
     }
     let mixed = [(Some(zero.as_str()), "v"), (Some(&one), "v")];
     let error = append_batch(&mut rig, "two", &mixed).unwrap_err();
-    assert_eq!(error.code, ErrorCode::AmbiguousPartition);
-    assert!(error.message.contains("two/0 and two/1"), "{error}");
+    assert_error(&error, ErrorCode::AmbiguousPartition, "two/0 and two/1");
 }
 
 #[test]
 fn a_batch_is_all_or_nothing() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("max.message.bytes", "10")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &[("max.message.bytes", "10")]);
     rig.append("a", None, "before").unwrap();
     let error = append_batch(&mut rig, "a", &[(None, "ok"), (None, "elevenbytes")]).unwrap_err();
     assert_eq!(error.code, ErrorCode::MessageTooLarge);
@@ -155,19 +140,16 @@ fn limits_of_size_hold_at_n_and_break_at_n_plus_1() {
     assert!(rig.append("a", Some("k"), "four").is_ok());
     let error = rig.append("a", Some("k"), "fives").unwrap_err();
     assert_eq!(error.code, ErrorCode::MessageTooLarge);
-    assert!(
-        error.message.contains("6 bytes") && error.message.contains("max.message.bytes of a is 5"),
-        "{error}"
-    );
+    assert_contains_all(&error.message, &["6 bytes", "max.message.bytes of a is 5"]);
     assert!(
         append_batch(&mut rig, "a", &[(None, "1"), (None, "123")]).is_ok(),
         "20 bytes"
     );
     let error = append_batch(&mut rig, "a", &[(None, "12"), (None, "123")]).unwrap_err();
-    assert_eq!(error.code, ErrorCode::MessageTooLarge);
-    assert!(
-        error.message.contains("21 bytes; --max-batch-bytes is 20"),
-        "{error}"
+    assert_error(
+        &error,
+        ErrorCode::MessageTooLarge,
+        "21 bytes; --max-batch-bytes is 20",
     );
     assert_eq!(rig.stat("errors_total"), 2);
 }
@@ -179,13 +161,8 @@ fn timestamps_are_the_brokers_where_none_came_and_the_future_is_refused() {
     rig.create("own", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let now = rig.now();
     let mut send = |target: &str, timestamp| {
-        let payload = Payload::Record {
-            timestamp,
-            key: None,
-            value: Some(b"v"),
-            headers: &[],
-        };
-        rig.broker.append(target_of(target), &payload, now)
+        let payload = record(timestamp, Some(b"v"));
+        rig.append_payload(target, &payload)
     };
     send("a", None).unwrap();
     send("a", Some(-7)).unwrap();
@@ -198,23 +175,17 @@ fn timestamps_are_the_brokers_where_none_came_and_the_future_is_refused() {
     );
     send("own", Some(i64::MAX)).unwrap();
     rig.turn();
-    let stamps = |response: &Response| match response {
-        Response::Records { records, .. } => records
-            .iter()
-            .map(|r| r.record.timestamp)
-            .collect::<Vec<_>>(),
-        other => panic!("{other:?}"),
+    let mut stamps = |topic| -> Vec<_> {
+        let records = rig.read_records(topic, OffsetSpec::Earliest);
+        records.iter().map(|r| r.record.timestamp).collect()
     };
-    let got = rig.reply(&read("a", OffsetSpec::Earliest, 0));
-    assert_eq!(stamps(&got), [now.wall_ms, -7, now.wall_ms + 50]);
-    let got = rig.reply(&read("own", OffsetSpec::Earliest, 0));
-    assert_eq!(stamps(&got), [now.wall_ms]);
+    assert_eq!(stamps("a"), [now.wall_ms, -7, now.wall_ms + 50]);
+    assert_eq!(stamps("own"), [now.wall_ms]);
 }
 
 #[test]
 fn what_a_layout_cannot_hold_is_an_invalid_record() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("old", 1, &[("record.version", "1")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "old", &[("record.version", "1")]);
     assert!(rig.append("old", None, &"x".repeat(32_767)).is_ok());
     let error = rig.append("old", None, &"x".repeat(32_768)).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRecord);
@@ -225,40 +196,28 @@ fn what_a_layout_cannot_hold_is_an_invalid_record() {
         value: None,
         headers: &headers,
     };
-    let now = rig.now();
-    let error = rig
-        .broker
-        .append(target_of("old"), &payload, now)
-        .unwrap_err();
+    let error = rig.append_payload("old", &payload).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRecord);
 }
 
 #[test]
 fn an_unknown_partition_is_refused_with_the_range() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 2);
     let error = rig.append("a/2", None, "x").unwrap_err();
-    assert_eq!(error.code, ErrorCode::UnknownPartition);
-    assert!(error.message.contains("0 to 1"), "{error}");
+    assert_error(&error, ErrorCode::UnknownPartition, "0 to 1");
 }
 
 #[test]
 fn a_full_disk_refuses_and_appends_come_back_by_themselves() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    rig.put("a", "first");
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    let mut rig = Rig::with_record(FsyncPolicy::Always, "first");
+    rig.leave_free(0);
     let big = "x".repeat(5_000);
     let run = rig.append("a", None, &big).unwrap();
     rig.flush();
     let verdict = rig.broker.verdict(&run).clone();
     assert_eq!(verdict.good_below, 1);
     let error = verdict.error.unwrap();
-    assert_eq!(error.code, ErrorCode::DiskFull);
-    assert!(
-        error.message.contains("00000000000000000000.log"),
-        "{error}"
-    );
+    assert_error(&error, ErrorCode::DiskFull, "00000000000000000000.log");
     rig.broker.end_turn();
     assert_eq!(rig.values("a"), ["first"], "reading continues");
     rig.mem.set_capacity(None);
@@ -268,19 +227,14 @@ fn a_full_disk_refuses_and_appends_come_back_by_themselves() {
 
 #[test]
 fn without_room_for_text_files_nothing_is_taken_until_there_is() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    rig.put("a", "x");
+    let mut rig = Rig::with_record(FsyncPolicy::Always, "x");
     rig.broker.close(&rig.clock).unwrap();
     let mem = rig.mem.kill();
     mem.remove_file(Path::new("/data/spare")).unwrap();
     mem.set_capacity(Some(mem.used_bytes() + 40_000));
     let mut rig = Rig::start(mem, settings(FsyncPolicy::Always)).expect("it serves readers");
     assert_eq!(rig.values("a"), ["x"]);
-    assert_eq!(
-        rig.append("a", None, "small").unwrap_err().code,
-        ErrorCode::DiskFull
-    );
+    assert_eq!(rig.refusal("a", "small"), ErrorCode::DiskFull);
     rig.turn();
     rig.mem.set_capacity(None);
     assert_eq!(rig.put("a", "y"), (0, 1));
@@ -288,8 +242,7 @@ fn without_room_for_text_files_nothing_is_taken_until_there_is() {
 
 #[test]
 fn after_a_write_failure_the_rest_of_the_turn_is_refused_with_the_same_error() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 2);
     rig.put("a/0", "kept");
     let before = rig.append("a/0", None, "buffered").unwrap();
     rig.fail_always(FaultKind::NoSpace);
@@ -308,13 +261,7 @@ fn after_a_write_failure_the_rest_of_the_turn_is_refused_with_the_same_error() {
             error: Some(error)
         }
     );
-    assert_eq!(
-        *rig.broker.verdict(&other),
-        Verdict {
-            good_below: 1,
-            error: None
-        }
-    );
+    assert_eq!(*rig.broker.verdict(&other), stored_below(1));
     rig.broker.end_turn();
     assert_eq!(rig.put("a/0", "next turn"), (0, 1));
     assert_eq!(rig.values("a/0"), ["kept", "next turn"]);
@@ -323,12 +270,7 @@ fn after_a_write_failure_the_rest_of_the_turn_is_refused_with_the_same_error() {
 #[test]
 fn an_append_given_as_another_request_is_refused_not_lost() {
     let mut rig = Rig::new(FsyncPolicy::Never);
-    let payload = Payload::Record {
-        timestamp: None,
-        key: None,
-        value: None,
-        headers: &[],
-    };
+    let payload = record(None, None);
     let error = rig.error(&Request::Append(target_of("a"), payload));
     assert_eq!(error.code, ErrorCode::BadArgument);
     assert_eq!(rig.topic_names(), [] as [&str; 0]);
@@ -340,8 +282,7 @@ fn converted_batches_keep_each_log_append_time() {
     let mut rig = Rig::new(FsyncPolicy::Always);
     rig.create("a", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let first = rig.now().wall_ms;
-    rig.put("a", "x");
-    rig.put("a", "y");
+    rig.put_each("a", &["x", "y"]);
     rig.pass(Duration::from_millis(5));
     rig.put("a", "z");
     let limits = crate::storage::BatchLimits {
@@ -349,14 +290,7 @@ fn converted_batches_keep_each_log_append_time() {
         made_bytes: 1000,
         has_to: true,
     };
-    let log = &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .iter_mut()
-        .next()
-        .unwrap()
-        .log;
+    let log = rig.log("a");
     let pieces = log.read_uncommitted_batches(0, limits).unwrap().pieces;
     let [crate::api::Piece::Bytes(bytes)] = pieces.as_slice() else {
         panic!("converted batches are in memory");

@@ -2,7 +2,6 @@
 
 use super::retention::{rig, second};
 use super::*;
-use crate::fs::{Fs, OpenMode};
 use crate::storage::SMALLEST_SEGMENT;
 
 const SHORT_RETENTION: (&str, &str) = ("retention.ms", "10000");
@@ -79,14 +78,7 @@ fn segments_grow_with_their_partition_and_shrink_after_a_trim() {
 fn a_producer_with_a_slow_clock_does_not_cause_a_roll_in_every_pass() {
     let rig = &mut rig(&[SHORT_RETENTION]);
     for _ in 0..8 {
-        let now = rig.now();
-        let late = Payload::Record {
-            timestamp: Some(now.wall_ms - 60_000),
-            key: None,
-            value: Some(b"late"),
-            headers: &[],
-        };
-        rig.broker.append(target_of("t"), &late, now).unwrap();
+        rig.append_at("t", rig.now().wall_ms - 60_000, b"late");
         put_kilobytes(rig, 1);
         rig.later(second());
     }
@@ -109,10 +101,7 @@ fn sealing_gives_no_recent_record_to_a_total_limit_that_cannot_be_kept() {
 fn nothing_is_sealed_while_retention_is_on_hold_after_a_restore() {
     let mut rig = rig(&[SHORT_RETENTION]);
     put_kilobytes(&mut rig, 1);
-    let copy = rig.mem.kill();
-    copy.open(Path::new("/data/backup-copy"), OpenMode::CreateNew)
-        .unwrap();
-    let mut rig = Rig::start_at(copy, rig.settings.clone(), rig.now().wall_ms + 60_000).unwrap();
+    let mut rig = rig.restored(rig.settings.clone(), rig.now().wall_ms + 60_000);
     rig.later(second() * 2);
     assert_eq!(rig.segments("t"), [0]);
 }
@@ -156,14 +145,7 @@ fn with_backlog(total_bytes: u64) -> Rig {
     let mut rig = rig.restarted();
     let now = rig.now();
     for age in (0..30).rev() {
-        let late = Payload::Record {
-            timestamp: Some(now.wall_ms - age * 1000),
-            key: None,
-            value: Some(&[b'x'; 1000]),
-            headers: &[],
-        };
-        rig.broker.append(target_of("t"), &late, now).unwrap();
-        rig.turn();
+        rig.put_at("t", now.wall_ms - age * 1000, &[b'x'; 1000]);
     }
     let mut rig = rig.restarted();
     rig.later(second());
@@ -187,7 +169,7 @@ fn a_backlog_goes_before_the_next_check_when_appends_need_its_space() {
     for (total_bytes, disk_room) in [(2_300_000, 1 << 30), (0, 2_200_000)] {
         let rig = &mut with_backlog(total_bytes);
         rig.create("other", 1, &[("segment.bytes", "1GiB")]);
-        rig.mem.set_capacity(Some(rig.mem.used_bytes() + disk_room));
+        rig.leave_free(disk_room);
         rig.later(second());
         assert_eq!(rig.offsets("t"), [(0, 0, 30)]);
         for _ in 0..2 {

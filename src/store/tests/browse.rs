@@ -1,29 +1,24 @@
 //! What people are shown of a partition: when retention takes a segment, and groups in their order.
 
-use super::retention::{rig, second};
+use super::retention::{filled, second};
 use super::*;
 use crate::api::{RetentionOutlook, SegmentOverview, Stretch};
+use crate::record::Isolation;
+
+fn outlook_of(rig: &mut Rig) -> Option<RetentionOutlook> {
+    let store = rig.broker.store_mut();
+    store.retention_outlook(target_of("a")).unwrap()
+}
 
 #[test]
 fn a_segment_goes_when_and_why_it_was_foretold() {
-    let mut rig = rig(&[("retention.ms", "10000"), ("segment.bytes", "14")]);
-    rig.create("a", 1, &[]);
-    assert_eq!(
-        rig.broker.store_mut().retention_outlook(target_of("a")),
-        Ok(None),
-        "nothing is there"
-    );
+    let mut rig = filled(&[("retention.ms", "10000"), ("segment.bytes", "14")], 0);
+    assert_eq!(outlook_of(&mut rig), None, "nothing is there");
     let first_ms = rig.now().wall_ms;
     rig.put("a", "0");
     rig.later(second());
-    rig.put("a", "1");
-    rig.put("a", "2");
-    let outlook = rig
-        .broker
-        .store_mut()
-        .retention_outlook(target_of("a"))
-        .unwrap()
-        .unwrap();
+    rig.put_each("a", &["1", "2"]);
+    let outlook = outlook_of(&mut rig).unwrap();
     let expected = RetentionOutlook {
         segment: 0,
         bytes: outlook.bytes,
@@ -55,12 +50,7 @@ fn a_segment_goes_when_and_why_it_was_foretold() {
     rig.later(second());
     assert_eq!(rig.offsets("a"), [(0, 1, 3)]);
     rig.trim("a", 2);
-    let outlook = rig
-        .broker
-        .store_mut()
-        .retention_outlook(target_of("a"))
-        .unwrap()
-        .unwrap();
+    let outlook = outlook_of(&mut rig).unwrap();
     assert_eq!(
         (outlook.segment, outlook.at, outlook.reason),
         (1, None, "log start")
@@ -69,11 +59,7 @@ fn a_segment_goes_when_and_why_it_was_foretold() {
 
 #[test]
 fn a_stretch_tells_what_retention_took_of_it() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    for n in 0..5 {
-        rig.put("a", &n.to_string());
-    }
+    let mut rig = filled(&[], 5);
     rig.trim("a", 2);
     let stretch = Stretch {
         from: 1,
@@ -99,19 +85,19 @@ fn a_stretch_tells_what_retention_took_of_it() {
     );
     let behind = Stretch { from: 6, ..stretch };
     assert!(rig.broker.browse(target_of("a"), behind, |_| true).is_err());
-    let now = rig.now();
-    assert!(
-        rig.broker
-            .resolve(target_of("a"), OffsetSpec::Offset(6), now)
-            .is_err()
+    let (now, store) = (rig.now(), rig.broker.store_mut());
+    let beyond = store.resolve(
+        Isolation::Committed,
+        target_of("a"),
+        OffsetSpec::Offset(6),
+        now,
     );
+    assert!(beyond.is_err());
 }
 
 #[test]
 fn groups_of_both_kinds_come_in_one_order() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    rig.put("a", "0");
+    let mut rig = filled(&[], 1);
     let now = rig.now();
     let committed: [&[u8]; 4] = [b"a", b"b\xff", b"c", b"m"];
     for group in committed {
@@ -141,9 +127,7 @@ fn groups_of_both_kinds_come_in_one_order() {
 
 #[test]
 fn a_lookup_behind_the_last_record_says_that_there_is_none() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    rig.put("a", "0");
+    let mut rig = filled(&[], 1);
     for (offset, words) in [
         (1, "no record exists at or after offset 1 of a/0 (0 to 1)"),
         (2, "offset 2 of a/0 is out of range (0 to 1)"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::fs::{Fs, OpenMode, ReadAt};
+use crate::fs::ReadAt;
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -15,13 +15,7 @@ fn rig(configs: &[(&str, &str)]) -> Rig {
         ("file.delete.delay.ms", "1000"),
     ];
     let named: BTreeMap<_, _> = always.iter().chain(configs).copied().collect();
-    Rig::with(Settings {
-        configs: named
-            .into_iter()
-            .map(|(name, value)| (name.into(), value.into()))
-            .collect(),
-        ..settings(FsyncPolicy::Always)
-    })
+    Rig::with_defaults(FsyncPolicy::Always, &Vec::from_iter(named))
 }
 
 /// Puts `count` records over `keys` keys.
@@ -31,24 +25,23 @@ fn fill(rig: &mut Rig, target: &str, count: usize, keys: usize) {
     }
 }
 
+/// A broker whose topic `a` has `count` records over `keys` keys.
+fn filled(configs: &[(&str, &str)], count: usize, keys: usize) -> Rig {
+    let mut rig = rig(configs);
+    rig.create("a", 1, &[]);
+    fill(&mut rig, "a", count, keys);
+    rig
+}
+
 /// Offset, key and value of all records.
 fn records(rig: &mut Rig, target: &str) -> Vec<(i64, String, Option<String>)> {
-    match rig.reply(&read(target, OffsetSpec::Earliest, 0)) {
-        Response::Records { records, .. } => {
-            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-            records
-                .iter()
-                .map(|r| {
-                    (
-                        r.offset,
-                        text(r.record.key.unwrap()),
-                        r.record.value.map(text),
-                    )
-                })
-                .collect()
-        }
-        other => panic!("{other:?}"),
-    }
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let records = rig.read_records(target, OffsetSpec::Earliest);
+    let rows = records.iter().map(|stored| {
+        let (key, value) = (stored.record.key.unwrap(), stored.record.value);
+        (stored.offset, text(key), value.map(text))
+    });
+    rows.collect()
 }
 
 fn last_of_each(
@@ -60,19 +53,19 @@ fn last_of_each(
         .collect()
 }
 
+fn last_values(rig: &mut Rig) -> BTreeMap<String, (i64, Option<String>)> {
+    last_of_each(&records(rig, "a"))
+}
+
 const BACKOFF: Duration = Duration::from_secs(15);
 
 #[test]
 fn compaction_waits_until_a_continuous_backup_has_its_input_or_is_overdue() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 100, 5);
+    let mut rig = filled(&[], 100, 5);
     rig.pass(Duration::from_secs(1));
     let now_ms = rig.now().wall_ms;
     let result = format!(r#"{{"good_ms":{now_ms},"due_ms":{}}}"#, now_ms + 60_000);
-    let path = std::path::Path::new("/data/last-backup-continuous");
-    let file = rig.mem.open(path, OpenMode::CreateNew).unwrap();
-    file.write_all_at(result.as_bytes(), 0).unwrap();
+    rig.write_file("/data/last-backup-continuous", result.as_bytes());
     fill(&mut rig, "a", 100, 5);
     rig.later(BACKOFF);
     let left = records(&mut rig, "a");
@@ -84,9 +77,7 @@ fn compaction_waits_until_a_continuous_backup_has_its_input_or_is_overdue() {
 
 #[test]
 fn the_last_value_of_each_key_stays_at_its_offset() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 100, 5);
+    let mut rig = filled(&[], 100, 5);
     let before = records(&mut rig, "a");
     rig.later(BACKOFF);
     let after = records(&mut rig, "a");
@@ -96,12 +87,8 @@ fn the_last_value_of_each_key_stays_at_its_offset() {
     assert_eq!(rig.offsets("a"), [(0, 0, 100)]);
     let first = after[0].0;
     assert!(first > 0);
-    match rig.reply(&read("a", OffsetSpec::Offset(1), 0)) {
-        Response::Records { records, .. } => {
-            assert_eq!(records.iter().next().unwrap().offset, first);
-        }
-        other => panic!("{other:?}"),
-    }
+    let from_gap = rig.read_records("a", OffsetSpec::Offset(1));
+    assert_eq!(from_gap.iter().next().unwrap().offset, first);
     assert_eq!(rig.stat("cleaner_is_running"), 0);
     assert!(rig.stat("cleaner_records_before_total") > rig.stat("cleaner_records_after_total"));
     assert!(rig.stat("cleaner_bytes_before_total") > rig.stat("cleaner_bytes_after_total"));
@@ -118,18 +105,18 @@ fn what_is_listed_counts_the_records_that_are_left() {
     for _ in 0..3 {
         fill(&mut rig, "a", 100, 5);
         rig.later(BACKOFF);
-        for restart in [Rig::same as fn(Rig) -> Rig, Rig::restarted, |rig| {
-            rig.killed()
-        }] {
+        for restart in [
+            std::convert::identity as fn(Rig) -> Rig,
+            Rig::restarted,
+            |rig| rig.killed(),
+        ] {
             rig = restart(rig);
             let left = records(&mut rig, "a").len() as u64;
             let Response::Topics(topics) = rig.reply(&Request::Topics) else {
                 panic!("topics are listed")
             };
             assert_eq!(topics[0].records, left);
-            let Response::Segments(segments) = rig.reply(&Request::Segments(target_of("a"))) else {
-                panic!("segments are listed")
-            };
+            let segments = rig.segment_infos("a");
             assert!(segments.len() > 1);
             assert_eq!(segments.iter().map(|s| s.records).sum::<u64>(), left);
         }
@@ -138,14 +125,12 @@ fn what_is_listed_counts_the_records_that_are_left() {
 
 #[test]
 fn tombstones_go_after_their_time_and_the_key_does_not_come_back() {
-    let mut rig = rig(&[("delete.retention.ms", "86400000")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 30, 3);
+    let mut rig = filled(&[("delete.retention.ms", "86400000")], 30, 3);
     rig.put_keyed("a", "k1", None);
     fill(&mut rig, "a", 20, 1);
     rig.later(BACKOFF);
     let is_there = |rig: &mut Rig| records(rig, "a").iter().any(|(_, key, _)| key == "k1");
-    assert_eq!(last_of_each(&records(&mut rig, "a"))["k1"].1, None);
+    assert_eq!(last_values(&mut rig)["k1"].1, None);
     rig.pass(DAY + BACKOFF);
     fill(&mut rig, "a", 60, 1);
     rig.later(BACKOFF);
@@ -155,9 +140,7 @@ fn tombstones_go_after_their_time_and_the_key_does_not_come_back() {
 
 #[test]
 fn readers_and_tails_go_on_while_a_topic_is_cleaned() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 300, 7);
+    let mut rig = filled(&[], 300, 7);
     rig.handle(BOB, &tail("a", OffsetSpec::Earliest));
     rig.handle(CAROL, &tail("a", OffsetSpec::Latest));
     let Response::Fetched {
@@ -172,7 +155,7 @@ fn readers_and_tails_go_on_while_a_topic_is_cleaned() {
     let mut stored = vec![0; usize::try_from(range.len).unwrap()];
     range.file.read_at(&mut stored, range.position).unwrap();
     let (mut model, mut seen, mut news) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-    for (key, (_, value)) in last_of_each(&records(&mut rig, "a")) {
+    for (key, (_, value)) in last_values(&mut rig) {
         model.insert(key, value.unwrap());
     }
     rig.pass(BACKOFF);
@@ -197,7 +180,7 @@ fn readers_and_tails_go_on_while_a_topic_is_cleaned() {
                 }
             }
         }
-        let read: BTreeMap<_, _> = last_of_each(&records(&mut rig, "a"))
+        let read: BTreeMap<_, _> = last_values(&mut rig)
             .into_iter()
             .map(|(key, (_, value))| (key, value.unwrap()))
             .collect();
@@ -250,18 +233,15 @@ fn a_slice_is_bounded_and_the_dirtiest_goes_first() {
 #[test]
 fn delete_and_alter_end_a_round() {
     for is_delete in [true, false] {
-        let mut rig = rig(&[]);
-        rig.create("a", 1, &[]);
-        fill(&mut rig, "a", 200, 5);
+        let mut rig = filled(&[], 200, 5);
         let before = records(&mut rig, "a");
         rig.pass(BACKOFF);
         while rig.files("/data/a-0", ".cleaned").is_empty() {
-            rig.turn();
-            rig.broker.tick(&rig.clock);
+            rig.turn_and_tick();
         }
         assert_eq!(rig.stat("cleaner_is_running"), 1);
         if is_delete {
-            assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+            rig.delete("a");
             rig.broker.tick(&rig.clock);
             assert!(!rig.mem.exists(Path::new("/data/a-0")).unwrap());
             rig.create("a", 1, &[]);
@@ -273,7 +253,7 @@ fn delete_and_alter_end_a_round() {
             assert_eq!(rig.files("/data/a-0", ".cleaned"), [""; 0]);
             rig.settle();
             rig.later(BACKOFF);
-            assert_eq!(last_of_each(&records(&mut rig, "a")), last_of_each(&before));
+            assert_eq!(last_values(&mut rig), last_of_each(&before));
             assert_eq!(rig.stat("cleaner_is_running"), 0);
             assert_eq!(rig.deadline(), None, "it sleeps");
         }
@@ -288,7 +268,7 @@ fn damage_is_quarantined_and_others_are_cleaned() {
         fill(&mut rig, topic, 100, 5);
     }
     let path = Path::new("/data/a-0/00000000000000000000.log");
-    let file = rig.mem.open(path, OpenMode::Write).unwrap();
+    let file = rig.open(path);
     let mut before = [0; 60];
     file.read_at(&mut before, 100).unwrap();
     file.write_all_at(&[0xff; 60], 100).unwrap();
@@ -297,8 +277,8 @@ fn damage_is_quarantined_and_others_are_cleaned() {
     assert_eq!(rig.files("/data/a-0", ".cleaned"), [""; 0]);
     assert!(records(&mut rig, "b").len() < 40);
     // An ALTER has it tried again: in vain, and then not.
-    for (is_mended, uncleanable) in [(false, 1), (true, 0)] {
-        if is_mended {
+    for (is_repaired, uncleanable) in [(false, 1), (true, 0)] {
+        if is_repaired {
             file.write_all_at(&before, 100).unwrap();
         }
         rig.alter("a", &[("min.cleanable.dirty.ratio", "0.2")]);
@@ -311,13 +291,10 @@ fn damage_is_quarantined_and_others_are_cleaned() {
 
 #[test]
 fn a_full_disk_is_no_reason_for_ever() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 100, 5);
+    let mut rig = filled(&[], 100, 5);
     rig.pass(BACKOFF);
     while rig.files("/data/a-0", ".cleaned").is_empty() {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
     }
     rig.fail_always(FaultKind::NoSpace);
     rig.settle();
@@ -338,17 +315,10 @@ fn want_of_descriptors_is_no_reason_for_ever() {
         rig.broker.store_mut().use_small_journal(8192);
         rig.create("a", 1, &[]);
         fill(&mut rig, "a", 100, 5);
-        rig.fs.arm(Fault {
-            at,
-            from_then_on: false,
-            kind: FaultKind::NoDescriptor,
-            reads: true,
-        });
+        rig.fail_any_at(at, FaultKind::NoDescriptor);
         rig.later(BACKOFF);
-        let struck = rig.fs.struck();
-        rig.fs.disarm();
-        rig.later(BACKOFF);
-        rig.later(BACKOFF);
+        let struck = rig.disarm();
+        rig.later_in_steps(2, BACKOFF);
         assert_eq!(rig.stat("uncleanable_partitions"), 0, "operation {at}");
         assert!(records(&mut rig, "a").len() < 40, "operation {at}");
         if struck == 0 {
@@ -376,16 +346,13 @@ fn what_finds_no_room_waits_behind_what_may() {
     // Cleaner than the other, so that its turn comes second.
     fill(&mut rig, "small", 200, 60);
     rig.alter("big", &[("min.cleanable.dirty.ratio", "0.01")]);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 36_000));
-    rig.later(BACKOFF);
-    rig.later(BACKOFF);
-    rig.later(BACKOFF);
+    rig.leave_free(36_000);
+    rig.later_in_steps(3, BACKOFF);
     assert_eq!(records(&mut rig, "big").len(), 400, "no room for a copy");
     assert!(records(&mut rig, "small").len() < clean + 100);
     assert_eq!(rig.stat("uncleanable_partitions"), 1);
     rig.mem.set_capacity(None);
-    rig.later(BACKOFF);
-    rig.later(BACKOFF);
+    rig.later_in_steps(2, BACKOFF);
     assert!(records(&mut rig, "big").len() < 400);
     assert_eq!(rig.stat("uncleanable_partitions"), 0);
 }
@@ -394,43 +361,23 @@ fn what_finds_no_room_waits_behind_what_may() {
 fn cleaning_survives_a_crash_and_a_fault_at_every_operation() {
     for is_crash in [true, false] {
         for at in 0.. {
-            let mut rig = rig(&[("file.delete.delay.ms", "0")]);
-            rig.create("a", 1, &[]);
-            fill(&mut rig, "a", 40, 3);
-            let before = last_of_each(&records(&mut rig, "a"));
-            rig.fs.arm(Fault {
-                at,
-                from_then_on: is_crash,
-                kind: FaultKind::Io,
-                reads: false,
-            });
+            let mut rig = filled(&[("file.delete.delay.ms", "0")], 40, 3);
+            let before = last_values(&mut rig);
+            rig.fs.arm(fault(at, FaultKind::Io, is_crash));
             rig.later(BACKOFF);
-            let struck = rig.fs.struck();
-            rig.fs.disarm();
+            let struck = rig.disarm();
             if !is_crash {
-                assert_eq!(
-                    last_of_each(&records(&mut rig, "a")),
-                    before,
-                    "operation {at}"
-                );
+                assert_eq!(last_values(&mut rig), before, "operation {at}");
             }
             let mut after = if is_crash {
                 rig.crashed()
             } else {
                 rig.killed()
             };
-            assert_eq!(
-                last_of_each(&records(&mut after, "a")),
-                before,
-                "operation {at}"
-            );
+            assert_eq!(last_values(&mut after), before, "operation {at}");
             assert_eq!(after.offsets("a"), [(0, 0, 40)]);
             after.later(BACKOFF);
-            assert_eq!(
-                last_of_each(&records(&mut after, "a")),
-                before,
-                "operation {at}"
-            );
+            assert_eq!(last_values(&mut after), before, "operation {at}");
             if struck == 0 {
                 assert!(at > 10);
                 break;
@@ -462,13 +409,7 @@ fn no_failure_of_a_start_makes_a_compacted_gap_a_loss() {
     let torn = Path::new("/data/a-0/00000000000000000000.torn");
     rig.mem.open(torn, OpenMode::CreateNew).unwrap();
     for at in 0.. {
-        let fs = FaultFs::new(rig.mem.kill());
-        fs.arm(Fault {
-            at,
-            from_then_on: false,
-            kind: FaultKind::Io,
-            reads: true,
-        });
+        let fs = faulty(rig.mem.kill(), any_fault(at, FaultKind::Io));
         drop(Rig::start_on(fs.clone(), rig.settings.clone(), 1_000_000));
         let mut next = Rig::start(fs.inner().kill(), rig.settings.clone()).unwrap();
         assert_eq!(next.stat("damaged_partitions"), 0, "operation {at}");
@@ -517,7 +458,7 @@ fn a_ranked_partition_is_not_compacted_once_it_is_no_longer_due() {
             rig.broker.tick(&rig.clock);
             !rig.broker.store().is_cleaning()
         }));
-        assert!(matches!(rig.alter("a", &[setting]), Response::Done));
+        rig.set_config("a", setting);
         rig.later(BACKOFF);
         assert_eq!(rig.stat("cleaner_runs_total"), 1);
     }

@@ -1,8 +1,7 @@
 //! Retention where clocks, timestamps or notes of times are wrong.
 
-use super::retention::{rig, second};
+use super::retention::{filled, rig, second};
 use super::*;
-use crate::fs::{Fs, OpenMode};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -24,19 +23,6 @@ impl Rig {
     }
 }
 
-fn put_at(rig: &mut Rig, timestamp: i64) -> i64 {
-    let payload = Payload::Record {
-        timestamp: Some(timestamp),
-        key: None,
-        value: Some(b"x"),
-        headers: &[],
-    };
-    let now = rig.now();
-    let run = rig.broker.append(target_of("a"), &payload, now).unwrap();
-    rig.turn();
-    run.first_offset
-}
-
 #[test]
 fn a_step_of_the_wall_clock_makes_no_record_old() {
     const TODAY: i64 = 1_767_225_600_000;
@@ -44,20 +30,16 @@ fn a_step_of_the_wall_clock_makes_no_record_old() {
     let configs = [("retention.ms", "604800000"), ("segment.bytes", "14")];
     // A board that boots in 1970 and then hears the time; a clock that is set ten days ahead, and back.
     for steps in [&[TODAY][..], &[TODAY, TODAY + 2 * week, TODAY]] {
-        let mut rig = rig(&configs);
-        rig.create("a", 1, &[]);
+        let mut rig = filled(&configs, 0);
         for &wall_ms in steps {
-            rig.put("a", "young");
-            rig.put("a", "young");
+            rig.put_each("a", &["young", "young"]);
             rig.later(second() * 2);
             rig.set_wall(wall_ms);
             rig.later(second() * 2);
         }
         let count = steps.len() * 2;
         assert_eq!(rig.values("a").len(), count, "{steps:?}");
-        for _ in 0..22 {
-            rig.later(DAY);
-        }
+        rig.later_in_steps(22, DAY);
         assert_eq!(
             rig.values("a").len(),
             0,
@@ -68,13 +50,10 @@ fn a_step_of_the_wall_clock_makes_no_record_old() {
 
 #[test]
 fn a_record_without_a_timestamp_has_that_of_its_arrival() {
-    let mut rig = rig(&[("retention.ms", "5000")]);
-    rig.create("a", 1, &[]);
-    put_at(&mut rig, -1);
+    let mut rig = filled(&[("retention.ms", "5000")], 0);
+    rig.put_at("a", -1, b"x");
     rig.later(second() * 2);
-    let Response::Records { records, .. } = rig.reply(&read("a", OffsetSpec::Earliest, 0)) else {
-        panic!("it is there");
-    };
+    let records = rig.read_records("a", OffsetSpec::Earliest);
     let timestamps: Vec<i64> = records.iter().map(|r| r.record.timestamp).collect();
     assert_eq!(timestamps, [1_000_000]);
     rig.later(second() * 6);
@@ -85,16 +64,11 @@ fn a_record_without_a_timestamp_has_that_of_its_arrival() {
 fn nothing_is_deleted_because_append_times_is_wrong() {
     let mut rig = rig(&[("retention.ms", "100000"), ("segment.bytes", "14")]);
     rig.create("a", 1, &[("message.timestamp.after.max.ms", "1000")]);
-    for _ in 0..4 {
-        rig.put("a", "x");
-    }
+    rig.put_many("a", 4, "x");
     let mut rig = rig.restarted();
     rig.broker.close(&rig.clock).unwrap();
-    let path = Path::new("/data/a-0/append-times");
-    let file = rig.mem.open(path, OpenMode::Write).unwrap();
-    file.set_len(0).unwrap();
-    file.write_all_at(b"0 7\n1 7\n2 7\n", 0).unwrap();
-    let mut rig = Rig::start(rig.mem.kill(), rig.settings.clone()).unwrap();
+    rig.write_file("/data/a-0/append-times", b"0 7\n1 7\n2 7\n");
+    let mut rig = rig.killed();
     rig.later(second() * 5);
     assert_eq!(rig.offsets("a"), [(0, 0, 4)]);
     rig.later(second() * 101);
@@ -110,8 +84,7 @@ fn after_power_cut(rig: &Rig) -> Rig {
 #[test]
 fn a_merged_segment_has_the_age_of_its_newest_record_after_a_crash() {
     for (old_records, crashes_first) in (34..38).flat_map(|n| [(n, true), (n, false)]) {
-        let mut rig = rig(&[("retention.ms", "600000"), ("segment.bytes", "14")]);
-        rig.create("a", 1, &[]);
+        let mut rig = filled(&[("retention.ms", "600000"), ("segment.bytes", "14")], 0);
         for n in 0..old_records {
             rig.put_keyed("a", &n.to_string(), Some("old"));
         }
@@ -154,41 +127,30 @@ fn a_time_index_without_its_last_entry_makes_no_record_old() {
         rig.create("a", 1, &[("message.timestamp.after.max.ms", "1000")]);
         let (now, fresh) = (rig.now(), records - 200);
         for offset in 0..records {
-            let payload = Payload::Record {
-                timestamp: Some(if offset == fresh { now.wall_ms } else { 5 }),
-                key: None,
-                value: Some(&[0; 40]),
-                headers: &[],
-            };
-            rig.broker.append(target_of("a"), &payload, now).unwrap();
+            rig.append_at("a", if offset == fresh { now.wall_ms } else { 5 }, &[0; 40]);
         }
         rig.turn();
         if is_sealed {
             rig.alter("a", &[("segment.bytes", "14")]);
-            put_at(&mut rig, 5);
+            rig.put_at("a", 5, b"x");
         }
         rig.broker.close(&rig.clock).unwrap();
         let path = Path::new("/data/a-0/00000000000000000000.timeindex");
-        let index = rig.mem.open(path, OpenMode::Write).unwrap();
+        let index = rig.open(path);
         index.set_len(index.len().unwrap() - 12).unwrap();
         if has_wrong_times {
             // As after a restore that kept no times.
             let removed = rig.mem.remove_file(Path::new("/data/a-0/append-times"));
             assert_eq!(removed.is_ok(), is_sealed);
             rig.mem.set_time(-100_000_000);
-            let log = rig
-                .mem
-                .open(&path.with_extension("log"), OpenMode::Write)
-                .unwrap();
+            let log = rig.open(path.with_extension("log"));
             let mut first = [0];
             crate::fs::ReadAt::read_at(&log, &mut first, 0).unwrap();
             log.write_all_at(&first, 0).unwrap();
         }
         let mut rig = rig.killed();
         rig.alter("a", &[("retention.ms", "100000")]);
-        for _ in 0..20 {
-            rig.later(second());
-        }
+        rig.later_in_steps(20, second());
         assert_eq!(rig.offsets("a")[0].1, 0, "{records} {is_sealed}");
         assert_eq!(
             rig.mem.open(path, OpenMode::Read).unwrap().len().unwrap(),

@@ -6,26 +6,12 @@ const BACKOFF: Duration = Duration::from_secs(15);
 
 fn rig(configs: &[(&str, &str)]) -> Rig {
     let base = [("segment.bytes", "600"), ("log.initial.task.delay.ms", "0")];
-    Rig::with(Settings {
-        configs: base
-            .iter()
-            .chain(configs)
-            .map(|&(name, value)| (name.into(), value.into()))
-            .collect(),
-        ..settings(FsyncPolicy::Always)
-    })
+    Rig::with_defaults(FsyncPolicy::Always, &[&base, configs].concat())
 }
 
 fn fill(rig: &mut Rig, topic: &str, count: usize) {
     for n in 0..count {
         rig.put_keyed(topic, &format!("k{}", n % 3), Some("------------------"));
-    }
-}
-
-fn count(rig: &mut Rig, topic: &str) -> usize {
-    match rig.reply(&read(topic, OffsetSpec::Earliest, 0)) {
-        Response::Records { records, .. } => records.iter().count(),
-        other => panic!("{other:?}"),
     }
 }
 
@@ -39,14 +25,14 @@ fn only_a_topic_whose_policy_says_so_is_compacted() {
         fill(&mut rig, topic, 60);
     }
     rig.later(BACKOFF);
-    assert_eq!(count(&mut rig, "kept"), 60);
-    assert!(count(&mut rig, "one") < 30);
-    assert!(count(&mut rig, "two") < 30);
+    assert_eq!(rig.values("kept").len(), 60);
+    assert!(rig.values("one").len() < 30);
+    assert!(rig.values("two").len() < 30);
     // A week later what may be deleted by time is, and no more.
     rig.later(Duration::from_hours(8 * 24));
-    assert_eq!(count(&mut rig, "kept"), 0);
-    assert_eq!(count(&mut rig, "two"), 0);
-    assert!(count(&mut rig, "one") >= 3);
+    assert_eq!(rig.values("kept").len(), 0);
+    assert_eq!(rig.values("two").len(), 0);
+    assert!(rig.values("one").len() >= 3);
 }
 
 #[test]
@@ -71,11 +57,11 @@ fn a_log_waits_until_enough_of_it_is_dirty() {
         runs,
         "a fifth is not enough"
     );
-    assert_eq!(count(&mut rig, "a"), 100);
+    assert_eq!(rig.values("a").len(), 100);
     rig.alter("a", &[("min.cleanable.dirty.ratio", "0.05")]);
     rig.later(BACKOFF);
     assert!(rig.stat("cleaner_runs_total") > runs);
-    assert!(count(&mut rig, "a") < 100);
+    assert!(rig.values("a").len() < 100);
 }
 
 #[test]
@@ -84,9 +70,9 @@ fn a_young_record_is_not_compacted() {
     rig.create("a", 1, &[("min.compaction.lag.ms", "60000")]);
     fill(&mut rig, "a", 60);
     rig.later(BACKOFF);
-    assert_eq!(count(&mut rig, "a"), 60, "nothing is a minute old");
+    assert_eq!(rig.values("a").len(), 60, "nothing is a minute old");
     rig.later(Duration::from_secs(50));
-    assert!(count(&mut rig, "a") < 30);
+    assert!(rig.values("a").len() < 30);
 }
 
 #[test]
@@ -96,9 +82,9 @@ fn a_step_of_the_wall_clock_does_not_end_the_compaction_lag() {
     fill(&mut rig, "a", 60);
     rig.set_wall(rig.now().wall_ms + 3_600_000);
     rig.later(BACKOFF);
-    assert_eq!(count(&mut rig, "a"), 60);
+    assert_eq!(rig.values("a").len(), 60);
     rig.later(Duration::from_secs(50));
-    assert!(count(&mut rig, "a") < 30);
+    assert!(rig.values("a").len() < 30);
 }
 
 #[test]
@@ -110,14 +96,14 @@ fn a_record_that_waited_long_enough_is_compacted_whatever_the_ratio() {
     rig.create("a", 1, &[]);
     fill(&mut rig, "a", 60);
     rig.later(BACKOFF);
-    assert_eq!(count(&mut rig, "a"), 60, "no part is over all of it");
+    assert_eq!(rig.values("a").len(), 60, "no part is over all of it");
     rig.alter("a", &[("max.compaction.lag.ms", "60000")]);
     rig.later(BACKOFF);
-    assert_eq!(count(&mut rig, "a"), 60, "half a minute old");
+    assert_eq!(rig.values("a").len(), 60, "half a minute old");
     // The active segment, too, is sealed by then.
     rig.later(Duration::from_mins(11));
     rig.later(BACKOFF);
-    assert_eq!(count(&mut rig, "a"), 3);
+    assert_eq!(rig.values("a").len(), 3);
 }
 
 #[test]
@@ -136,7 +122,7 @@ fn a_small_map_takes_more_rounds_to_the_same_end() {
             rig.put_keyed("a", "last", Some(&format!("---------- {n}")));
         }
         rig.later(BACKOFF);
-        let left = count(&mut rig, "a");
+        let left = rig.values("a").len();
         assert!((151..=165).contains(&left), "{left} under {bytes}");
         assert!(rig.stat("cleaner_runs_total") >= least);
     }
@@ -152,9 +138,9 @@ fn compaction_rests_for_its_backoff_where_nothing_is_due() {
     rig.settle();
     fill(&mut rig, "a", 60);
     rig.later(Duration::from_secs(119));
-    assert_eq!(count(&mut rig, "a"), 60);
+    assert_eq!(rig.values("a").len(), 60);
     rig.later(Duration::from_secs(2));
-    assert!(count(&mut rig, "a") < 30);
+    assert!(rig.values("a").len() < 30);
 }
 
 #[test]
@@ -165,8 +151,7 @@ fn a_stop_after_any_slice_of_a_round_loses_nothing_and_the_next_start_goes_on() 
         fill(&mut rig, "a", 60);
         rig.pass(BACKOFF);
         for _ in 0..slices {
-            rig.turn();
-            rig.broker.tick(&rig.clock);
+            rig.turn_and_tick();
         }
         let is_over = rig.stat("cleaner_records_before_total") > 0;
         let mut rig = rig.restarted();
@@ -175,13 +160,10 @@ fn a_stop_after_any_slice_of_a_round_loses_nothing_and_the_next_start_goes_on() 
         }
         assert_eq!(rig.offsets("a"), [(0, 0, 60)]);
         rig.later(BACKOFF);
-        let left = count(&mut rig, "a");
+        let left = rig.values("a").len();
         assert!((3..30).contains(&left), "{left} after {slices}");
-        let last = |rig: &mut Rig| match rig.reply(&read("a", OffsetSpec::Offset(57), 0)) {
-            Response::Records { records, .. } => records.iter().map(|r| r.offset).collect(),
-            other => panic!("{other:?}"),
-        };
-        let last: Vec<i64> = last(&mut rig);
+        let last = rig.read_records("a", OffsetSpec::Offset(57));
+        let last: Vec<i64> = last.iter().map(|r| r.offset).collect();
         assert_eq!(last, [57, 58, 59], "after {slices}");
         if is_over {
             assert!(slices > 10, "{slices}");
@@ -192,13 +174,10 @@ fn a_stop_after_any_slice_of_a_round_loses_nothing_and_the_next_start_goes_on() 
 
 /// Base, bytes and index entries of each segment.
 fn shape(rig: &mut Rig, topic: &str) -> Vec<(i64, u64, u64)> {
-    match rig.reply(&Request::Segments(target_of(topic))) {
-        Response::Segments(lines) => lines
-            .iter()
-            .map(|line| (line.base_offset, line.bytes, line.index_entries))
-            .collect(),
-        other => panic!("{other:?}"),
-    }
+    let segments = rig.segment_infos(topic).into_iter();
+    segments
+        .map(|it| (it.base_offset, it.bytes, it.index_entries))
+        .collect()
 }
 
 #[test]
@@ -229,17 +208,13 @@ fn the_sizes_of_segments_and_indexes_are_as_told() {
         ),
     ] {
         rig.create(topic, 1, &[config]);
-        for _ in 0..7 {
-            rig.put(topic, &value);
-        }
+        rig.put_many(topic, 7, &value);
         assert_eq!(shape(&mut rig, topic), expected, "{topic}");
     }
     // Room for two rows of 12 bytes: an index that is full ends its segment.
     let configs = [("segment.index.bytes", "24"), ("index.interval.bytes", "0")];
     rig.create("full", 1, &configs);
-    for _ in 0..7 {
-        rig.put("full", &value);
-    }
+    rig.put_many("full", 7, &value);
     let shape = shape(&mut rig, "full");
     assert!(shape.len() > 2, "{shape:?}");
     assert!(shape.iter().all(|(_, _, rows)| *rows <= 3), "{shape:?}");

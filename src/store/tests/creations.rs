@@ -7,15 +7,13 @@ const MANY: u32 = 3 * SLICE_PARTITIONS + 1;
 
 /// Asks for a topic with many partitions; the connection waits.
 fn begin(rig: &mut Rig) {
-    let outcome = rig.handle(BOB, &create("many", Some(MANY), &[]));
-    assert!(matches!(outcome, Handled::Parked), "{outcome:?}");
+    rig.park(BOB, &create("many", Some(MANY), &[]));
 }
 
 /// Turns until BOB has an answer; how many, and the answer.
 fn end(rig: &mut Rig) -> (u32, Response) {
     for turns in 1..100 {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
         if rig.ready().contains(&BOB.0)
             && let Resumed::Reply(response) = rig.resume(BOB)
         {
@@ -31,8 +29,7 @@ fn partitions(rig: &mut Rig, topic: &str) -> usize {
 
 #[test]
 fn others_are_served_while_a_topic_with_many_partitions_has_creation_ended() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
     begin(&mut rig);
     rig.put("a", "x");
     assert_eq!(rig.topic_names(), ["a"], "nobody sees a part of it");
@@ -43,7 +40,7 @@ fn others_are_served_while_a_topic_with_many_partitions_has_creation_ended() {
     assert_eq!(partitions(&mut after, "many"), MANY as usize);
 
     let more = Request::Partitions(b"many", 2 * MANY);
-    assert!(matches!(rig.handle(BOB, &more), Handled::Parked));
+    rig.park(BOB, &more);
     assert_eq!(partitions(&mut rig, "many"), MANY as usize);
     assert!(matches!(end(&mut rig).1, Response::Done));
     assert_eq!(partitions(&mut rig.crashed(), "many"), 2 * MANY as usize);
@@ -56,12 +53,10 @@ fn who_names_a_topic_that_is_being_made_finds_it_whole() {
             rig.put("many/3", "x");
         },
         |rig| {
-            let error = rig.error(&create("many", Some(1), &[]));
-            assert_eq!(error.code, ErrorCode::TopicExists);
+            rig.expect_error(&create("many", Some(1), &[]), ErrorCode::TopicExists);
         },
         |rig| {
-            let altered = rig.alter("many", &[("retention.ms", "5")]);
-            assert!(matches!(altered, Response::Done));
+            rig.set_config("many", ("retention.ms", "5"));
         },
         |rig| {
             rig.broker.close(&rig.clock).expect("an orderly stop");
@@ -79,8 +74,7 @@ fn who_names_a_topic_that_is_being_made_finds_it_whole() {
 #[test]
 fn a_topic_that_cannot_be_made_leaves_nothing_and_its_name_is_free() {
     for at in (0..).step_by(7) {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", 1, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
         rig.fail_at(at, FaultKind::Io);
         let outcome = rig.handle(BOB, &create("many", Some(MANY), &[]));
         let response = match outcome {
@@ -88,8 +82,7 @@ fn a_topic_that_cannot_be_made_leaves_nothing_and_its_name_is_free() {
             Handled::Reply(response) => response,
             other => panic!("{other:?}"),
         };
-        let is_struck = rig.fs.struck() > 0;
-        rig.fs.disarm();
+        let is_struck = rig.disarm() > 0;
         if matches!(response, Response::Error(_)) {
             assert_eq!(rig.topic_names(), ["a"], "fault at {at}");
             rig.create("many", MANY, &[]);

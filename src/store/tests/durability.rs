@@ -1,17 +1,12 @@
 //! What a policy promises, and what is left of it when the disk fails.
 
 use super::*;
-use crate::fs::Fs;
 use crate::store::ROUND_SYNCS;
 
 #[test]
 fn under_always_no_reader_sees_a_record_before_the_flush() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    assert!(matches!(
-        rig.handle(BOB, &read("a", OffsetSpec::Offset(0), 1_000)),
-        Handled::Parked
-    ));
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
+    rig.park(BOB, &read("a", OffsetSpec::Offset(0), 1_000));
     rig.append("a", None, "x").unwrap();
     assert_eq!(rig.values("a"), [] as [&str; 0]);
     assert_eq!(rig.offsets("a"), [(0, 0, 0)]);
@@ -29,9 +24,7 @@ fn under_always_no_reader_sees_a_record_before_the_flush() {
 /// A rig with one good record, and a second one whose fdatasync failed in the flush.
 fn rig_with_failed_fsync() -> (Rig, Run) {
     for at in 0..20 {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", 1, &[]);
-        rig.put("a", "good");
+        let mut rig = Rig::with_record(FsyncPolicy::Always, "good");
         let run = rig.append("a", None, "lost").unwrap();
         rig.fail_at(at, FaultKind::Io);
         rig.flush();
@@ -56,14 +49,11 @@ fn a_failed_fsync_is_final() {
     assert_eq!(rig.values("a"), ["good"], "readers see nothing of it");
     let error = rig.append("a", None, "x").unwrap_err();
     assert_eq!(error.code, ErrorCode::ReadOnly);
-    assert!(
-        error.message.contains("a/0") && error.message.contains("restart"),
-        "{error}"
-    );
+    assert_contains_all(&error.message, &["a/0", "restart"]);
     for _ in 0..2 {
         assert!(matches!(rig.sync(), Response::Error(e) if e.code == ErrorCode::Storage));
     }
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     rig.put("b", "other topics go on");
     assert!(
         matches!(rig.sync(), Response::Error(e) if e.code == ErrorCode::Storage),
@@ -78,11 +68,8 @@ fn a_failed_fsync_is_final() {
 
 #[test]
 fn under_never_nothing_is_synced_and_a_kill_loses_nothing() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[]);
-    for value in ["x", "y"] {
-        rig.put("a", value);
-    }
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 1);
+    rig.put_each("a", &["x", "y"]);
     assert_eq!(rig.stat("fsyncs_total"), 0);
     assert_eq!(rig.deadline(), None, "no hurry");
     assert_eq!(rig.values("a"), ["x", "y"]);
@@ -92,8 +79,7 @@ fn under_never_nothing_is_synced_and_a_kill_loses_nothing() {
 
 #[test]
 fn under_an_interval_a_record_is_durable_once_it_is_over() {
-    let mut rig = Rig::new(FsyncPolicy::EveryMs(100));
-    rig.create("a", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::EveryMs(100), "a", 2);
     rig.put("a/0", "x");
     let due = rig.now().mono + Duration::from_millis(100);
     assert_eq!(rig.deadline(), Some(due));
@@ -105,50 +91,41 @@ fn under_an_interval_a_record_is_durable_once_it_is_over() {
         Some(due),
         "the first unsynced record counts"
     );
-    rig.pass(Duration::from_millis(39));
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(Duration::from_millis(39));
     assert_eq!(rig.crashed().values("a/0"), [] as [&str; 0]);
-    rig.pass(Duration::from_millis(1));
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(Duration::from_millis(1));
     let mut after = rig.crashed();
     assert_eq!(after.values("a/0"), ["x", "y"]);
     assert_eq!(after.values("a/1"), [] as [&str; 0], "its own is not over");
     assert_eq!(rig.deadline(), Some(due + Duration::from_millis(60)));
-    rig.pass(Duration::from_millis(60));
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(Duration::from_millis(60));
     assert_eq!(rig.crashed().values("a/1"), ["z"]);
     assert_eq!(rig.stat("fsyncs_total"), 2);
 }
 
 #[test]
 fn flush_messages_and_flush_ms_of_a_topic_force_syncs() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("count", 1, &[("flush.messages", "3")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "count", &[("flush.messages", "3")]);
     rig.create("time", 1, &[("flush.ms", "50")]);
     rig.create("at-once", 1, &[("flush.ms", "0")]);
     rig.put("at-once", "x");
     assert_eq!(rig.crashed().values("at-once"), ["x"]);
-    for value in ["1", "2"] {
-        rig.put("count", value);
-    }
+    rig.put_each("count", &["1", "2"]);
     assert_eq!(rig.crashed().values("count"), [] as [&str; 0]);
     rig.put("count", "3");
     assert_eq!(rig.crashed().values("count"), ["1", "2", "3"]);
     rig.put("time", "x");
     assert_eq!(rig.crashed().values("time"), [] as [&str; 0]);
-    rig.pass(Duration::from_millis(50));
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(Duration::from_millis(50));
     assert_eq!(rig.crashed().values("time"), ["x"]);
 }
 
 #[test]
 fn sync_makes_everything_durable_and_is_shared() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[]);
-    rig.put("a", "x");
+    let mut rig = Rig::with_record(FsyncPolicy::Never, "x");
     rig.append("a", None, "same turn").unwrap();
-    assert!(matches!(rig.handle(ALICE, &Request::Sync), Handled::Parked));
-    assert!(matches!(rig.handle(BOB, &Request::Sync), Handled::Parked));
+    rig.park(ALICE, &Request::Sync);
+    rig.park(BOB, &Request::Sync);
     assert_eq!(rig.deadline(), Some(Duration::ZERO), "a flush is wanted");
     assert_eq!(rig.ready(), [] as [u64; 0]);
     rig.turn();
@@ -173,18 +150,15 @@ fn sync_makes_everything_durable_and_is_shared() {
 #[test]
 fn a_sync_of_many_partitions_goes_over_turns_and_one_that_comes_meanwhile_waits_for_the_next() {
     let partitions = u32::try_from(ROUND_SYNCS * 2 + 1).unwrap();
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", partitions, &[]);
-    for partition in 0..partitions {
-        rig.put(&format!("a/{partition}"), "x");
-    }
-    assert!(matches!(rig.handle(ALICE, &Request::Sync), Handled::Parked));
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", partitions);
+    rig.put_everywhere("a", partitions);
+    rig.park(ALICE, &Request::Sync);
     rig.turn();
     assert_eq!(rig.ready(), [] as [u64; 0], "a part is left");
     assert_eq!(rig.deadline(), Some(Duration::ZERO));
     rig.put("a/0", "behind the round's back");
     assert_eq!(rig.ready(), [] as [u64; 0]);
-    assert!(matches!(rig.handle(BOB, &Request::Sync), Handled::Parked));
+    rig.park(BOB, &Request::Sync);
     rig.turn();
     assert_eq!(rig.ready(), [1]);
     assert!(matches!(rig.resume(ALICE), Resumed::Reply(Response::Done)));
@@ -205,16 +179,13 @@ fn recovery_point_is_replaced_at_most_once_a_second_and_exactly_at_a_stop() {
         crate::fs::read_file(&rig.mem.disk(), path, 1 << 20)
             .map_or(String::new(), |bytes| String::from_utf8(bytes).unwrap())
     };
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    rig.put("a", "x");
+    let mut rig = Rig::with_record(FsyncPolicy::Always, "x");
     let due = rig.now().mono + Duration::from_secs(1);
     assert_eq!(rig.deadline(), Some(due));
     rig.put("a", "y");
     rig.broker.tick(&rig.clock);
     assert!(!text(&rig).contains("a 0 2"));
-    rig.pass(Duration::from_secs(1));
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(Duration::from_secs(1));
     assert!(text(&rig).contains("a 0 2"), "{}", text(&rig));
     assert_eq!(rig.deadline(), None, "nothing moves, nothing is due");
     rig.put("a", "z");
@@ -224,37 +195,23 @@ fn recovery_point_is_replaced_at_most_once_a_second_and_exactly_at_a_stop() {
 
 #[test]
 fn a_recovery_point_that_could_not_be_replaced_is_tried_again_each_second() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    rig.put("a", "x");
-    rig.fs.arm(Fault {
-        at: 0,
-        from_then_on: true,
-        kind: FaultKind::NoSpace,
-        reads: false,
-    });
+    let mut rig = Rig::with_record(FsyncPolicy::Always, "x");
+    rig.fail_always(FaultKind::NoSpace);
     for _ in 0..2 {
-        rig.pass(Duration::from_secs(1));
-        rig.broker.tick(&rig.clock);
+        rig.tick_after(Duration::from_secs(1));
         let next = rig.now().mono + Duration::from_secs(1);
         assert_eq!(rig.deadline(), Some(next), "no append moves it again");
     }
     rig.fs.disarm();
-    rig.pass(Duration::from_secs(1));
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(Duration::from_secs(1));
     assert_eq!(rig.deadline(), None);
-    let text =
-        crate::fs::read_file(&rig.mem.disk(), Path::new("/data/recovery-point"), 1 << 20).unwrap();
-    assert!(String::from_utf8(text).unwrap().contains("a 0 1"));
+    assert!(rig.text("/data/recovery-point").contains("a 0 1"));
 }
 
 #[test]
 fn under_never_sealed_segments_are_synced_in_the_background_and_then_durable() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[("segment.bytes", "14")]);
-    for value in ["x", "y", "z"] {
-        rig.put("a", value);
-    }
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("segment.bytes", "14")]);
+    rig.put_each("a", &["x", "y", "z"]);
     assert_eq!(rig.stat("fsyncs_total"), 0, "nothing in the turn itself");
     let names = |rig: &Rig| rig.files("/data/a-0", ".log").len();
     assert_eq!(names(&rig), 3);
@@ -293,12 +250,7 @@ fn run_with_fault(at: u64, kind: FaultKind, from_then_on: bool) -> bool {
     );
     rig.put("a/0", "before");
     let mut acknowledged = vec![(0, 0, "before".to_owned())];
-    rig.fs.arm(Fault {
-        at,
-        from_then_on,
-        kind,
-        reads: false,
-    });
+    rig.fs.arm(fault(at, kind, from_then_on));
     for turn in 0..4 {
         let mut runs = Vec::new();
         for i in 0..6 {
@@ -320,11 +272,9 @@ fn run_with_fault(at: u64, kind: FaultKind, from_then_on: bool) -> bool {
             }
         }
         rig.broker.end_turn();
-        rig.pass(Duration::from_millis(600));
-        rig.broker.tick(&rig.clock);
+        rig.tick_after(Duration::from_millis(600));
     }
-    let struck = rig.fs.struck() > 0;
-    rig.fs.disarm();
+    let struck = rig.disarm() > 0;
     let held = |rig: &mut Rig, label: &str| {
         for (partition, offset, value) in &acknowledged {
             let target = format!("a/{partition}");
@@ -367,8 +317,7 @@ fn append_to_many(rig: &mut Rig, partitions: u32) -> Vec<Run> {
 
 #[test]
 fn a_flush_of_many_partitions_syncs_their_segments_and_no_other_file() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 16, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 16);
     let other = Path::new("/other");
     rig.mem.create_dir(other).unwrap();
     let runs = append_to_many(&mut rig, 16);
@@ -383,12 +332,9 @@ fn a_flush_of_many_partitions_syncs_their_segments_and_no_other_file() {
 
 #[test]
 fn one_flush_of_many_partitions_is_enough_to_create_the_journal() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 65, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 65);
     append_to_many(&mut rig, 65);
-    for _ in 0..3 {
-        rig.later(Duration::from_millis(10));
-    }
+    rig.later_in_steps(3, Duration::from_millis(10));
     let fsyncs = rig.stat("fsyncs_total");
     append_to_many(&mut rig, 65);
     rig.turn();
@@ -407,15 +353,9 @@ fn a_failure_while_many_are_synced_loses_nothing_that_was_acknowledged() {
                 append_to_many(&mut rig, partitions);
                 rig.turn();
                 let runs = append_to_many(&mut rig, partitions);
-                rig.fs.arm(Fault {
-                    at,
-                    from_then_on,
-                    kind,
-                    reads: false,
-                });
+                rig.fs.arm(fault(at, kind, from_then_on));
                 rig.flush();
-                let struck = rig.fs.struck();
-                rig.fs.disarm();
+                let struck = rig.disarm();
                 let mut after = rig.crashed();
                 for run in &runs {
                     let verdict = rig.broker.verdict(run);
@@ -437,12 +377,10 @@ fn a_failure_while_many_are_synced_loses_nothing_that_was_acknowledged() {
 #[test]
 fn alter_can_advance_a_scheduled_sync_but_never_postpones_it() {
     for (flush_ms, wait_ms) in [("default", 10), ("1000", 10), ("2", 2)] {
-        let mut rig = Rig::new(FsyncPolicy::EveryMs(50));
-        rig.create("a", 1, &[("flush.ms", "500")]);
+        let mut rig = Rig::with_configs(FsyncPolicy::EveryMs(50), "a", &[("flush.ms", "500")]);
         rig.put("a", "x");
         rig.pass(Duration::from_millis(40));
-        let response = rig.alter("a", &[("flush.ms", flush_ms)]);
-        assert!(matches!(response, Response::Done));
+        rig.set_config("a", ("flush.ms", flush_ms));
         rig.later(Duration::from_millis(wait_ms));
         assert_eq!(rig.crashed().values("a"), ["x"], "flush.ms={flush_ms}");
     }
@@ -454,19 +392,7 @@ fn a_roll_syncs_transaction_markers_under_an_interval_policy() {
 
     let mut rig = Rig::new(FsyncPolicy::EveryMs(50));
     rig.create("a", 1, &[("record.version", "3"), ("segment.ms", "1000")]);
-    let (key, _) = rig
-        .broker
-        .store()
-        .logs()
-        .find_partition(target_of("a/0"))
-        .unwrap();
-    let log = &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .get_mut(key)
-        .unwrap()
-        .log;
+    let log = rig.log("a");
     for id in [1, 2] {
         log.append_marker(
             ProducerEpoch { id, epoch: 0 },

@@ -2,14 +2,11 @@
 
 use super::retention::{rig, second};
 use super::*;
-use crate::fs::Fs;
 
 /// Four segments, of which the next retention pass deletes two.
 fn expiring() -> Rig {
     let mut rig = rig(&[("segment.bytes", "14"), ("retention.bytes", "2000")]);
-    for _ in 0..4 {
-        rig.put("t", &"x".repeat(1000));
-    }
+    rig.put_many("t", 4, &"x".repeat(1000));
     rig.restarted()
 }
 

@@ -2,7 +2,6 @@
 
 use super::retention::{rig, second};
 use super::*;
-use crate::fs::{Fs, OpenMode};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -46,16 +45,7 @@ fn fill_at_random(rig: &mut Rig, random: &mut fastrand::Rng, topics: usize) {
         rig.pass(Duration::from_millis(random.u64(..50)));
         let now = rig.now();
         for _ in 0..random.usize(..8) {
-            let payload = Payload::Record {
-                timestamp: Some(now.wall_ms - random.i64(-2000..4000)),
-                key: None,
-                value: Some(b"v"),
-                headers: &[],
-            };
-            rig.broker
-                .append(target_of(&name), &payload, now)
-                .expect("appended");
-            rig.turn();
+            rig.put_at(&name, now.wall_ms - random.i64(-2000..4000), b"v");
         }
     }
 }
@@ -66,26 +56,14 @@ fn forecast_all(rig: &Rig, topics: usize) -> Vec<Vec<String>> {
     let deleted = |base: i64| format!("{base:020}.log");
     for n in 0..topics {
         let name = format!("t{n}");
-        let id = rig.broker.store().topics().find(name.as_bytes()).unwrap();
-        let key = rig.broker.store().topics().get(id).unwrap().partitions[0];
-        let mut config = *rig
-            .broker
-            .store()
-            .partitions()
-            .get(key)
-            .unwrap()
-            .log
-            .config();
+        let logs = rig.broker.store().logs();
+        let log = logs.log(logs.partition_key(&name, 0).unwrap()).unwrap();
+        let mut config = *log.config();
         let dir = Path::new("/data").join(format!("{name}-0"));
         let now_ms = rig.now().wall_ms;
-        let total = rig
-            .broker
-            .store()
-            .partitions()
-            .iter()
-            .map(|it| it.log.bytes());
+
         let limit = rig.settings.retention_total_bytes;
-        let has_room = limit == 0 || total.sum::<u64>() < limit / 5 * 4;
+        let has_room = limit == 0 || logs.log_bytes() < limit / 5 * 4;
         config.has_automatic_segments &= has_room;
         let forecast = crate::storage::cleanup::forecast::forecast_with_active(
             &rig.mem.disk(),
@@ -132,15 +110,9 @@ fn start_with(lines: &str) -> Rig {
     rig.broker.close(&rig.clock).unwrap();
     let text = format!("partitions=1\ncleanup.policy=compact\n{lines}");
     let text = text.replace("cleanup.policy=compact\ncleanup", "cleanup");
-    let file = rig
-        .mem
-        .open(Path::new("/data/topics/a"), OpenMode::Write)
-        .unwrap();
-    file.set_len(0).unwrap();
-    file.write_all_at(text.as_bytes(), 0).unwrap();
-    file.sync_data().unwrap();
+    rig.write_file("/data/topics/a", text.as_bytes());
 
-    Rig::start(rig.mem.kill(), rig.settings.clone()).unwrap()
+    rig.killed()
 }
 
 #[test]
@@ -156,20 +128,15 @@ fn a_topic_whose_configs_cannot_be_read_loses_nothing() {
     ];
     for lines in bad_lines {
         let mut rig = start_with(lines);
-        rig.later(HOUR);
-        rig.later(HOUR);
+        rig.later_in_steps(2, HOUR);
         assert_eq!(rig.offsets("a"), [(0, 0, 4)], "{lines:?}");
         assert_eq!(rig.offsets("b"), [(0, 4, 4)], "{lines:?}: others expire");
         // A change of something else keeps the line, and so the records.
-        assert!(matches!(
-            rig.alter("a", &[("flush.ms", "50")]),
-            Response::Done
-        ));
+        rig.set_config("a", ("flush.ms", "50"));
         // With the end that it had: who corrects the value in the file finds it in force, and what was cut short stays so.
-        let text =
-            crate::fs::read_file(&rig.mem.disk(), Path::new("/data/topics/a"), 1000).unwrap();
+        let text = rig.text("/data/topics/a");
         let last = lines.split_inclusive('\n').next_back().unwrap();
-        assert!(text.ends_with(last.as_bytes()), "{}", text.escape_ascii());
+        assert!(text.ends_with(last), "{text:?}");
         let mut rig = rig.restarted();
         rig.later(HOUR);
         assert_eq!(rig.offsets("a"), [(0, 0, 4)], "{lines:?}");
@@ -193,14 +160,8 @@ fn a_topic_whose_configs_cannot_be_read_loses_nothing() {
         } else {
             "default"
         };
-        assert!(
-            matches!(rig.alter("a", &[(name, value)]), Response::Done),
-            "{lines:?}"
-        );
-        assert!(matches!(
-            rig.alter("a", &[("cleanup.policy", "delete")]),
-            Response::Done
-        ));
+        rig.set_config("a", (name, value));
+        rig.set_config("a", ("cleanup.policy", "delete"));
         let mut rig = rig.restarted();
         rig.later(HOUR);
         assert_eq!(rig.offsets("a"), [(0, 4, 4)], "{lines:?}");

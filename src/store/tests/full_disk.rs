@@ -1,16 +1,14 @@
 //! Disks that are full and say so only at a sync.
 
 use super::*;
-use crate::api::{AckMode, Consume, StartAt};
-use crate::fs::{Fs, OpenMode, read_file};
+use crate::api::Consume;
+use crate::fs::read_file;
 
 const RETRY: Duration = Duration::from_secs(1);
 
 /// A rig with one good record and one whose sync found the disk full.
 fn full_rig(fsync: FsyncPolicy) -> Rig {
-    let mut rig = Rig::new(fsync);
-    rig.create("a", 1, &[]);
-    rig.put("a", "good");
+    let mut rig = Rig::with_record(fsync, "good");
     rig.sync();
     rig.fail_always(FaultKind::NoSpaceAtSync);
     rig
@@ -23,17 +21,7 @@ fn checkpoint(rig: &mut Rig) {
 }
 
 fn refused(rig: &mut Rig, value: &str) -> crate::api::Code {
-    let error = match rig.append("a", None, value) {
-        Err(error) => error,
-        Ok(run) => {
-            rig.flush();
-            let verdict = rig.broker.verdict(&run).clone();
-            assert!(!is_good(&verdict, run.first_offset));
-            verdict.error.unwrap()
-        }
-    };
-    rig.turn();
-    error.code
+    rig.try_put("a", value).unwrap_err().code
 }
 
 #[test]
@@ -81,21 +69,11 @@ fn records_that_were_acknowledged_before_the_disk_was_full_are_written_anew() {
 #[test]
 fn a_synced_log_is_served_whole_after_a_start_on_a_full_disk() {
     for fsync in [FsyncPolicy::Always, FsyncPolicy::EveryMs(100)] {
-        let mut rig = Rig::new(fsync);
-        rig.create("a", 1, &[("segment.bytes", "200")]);
+        let mut rig = Rig::with_configs(fsync, "a", &[("segment.bytes", "200")]);
         let values: Vec<String> = (0..20).map(|n| format!("value {n}")).collect();
-        for value in &values {
-            rig.put("a", value);
-        }
+        rig.put_each("a", &values);
         checkpoint(&mut rig);
-        let fs = FaultFs::new(rig.mem.kill());
-        fs.arm(Fault {
-            at: 0,
-            from_then_on: true,
-            kind: FaultKind::NoSpaceAtSync,
-            reads: false,
-        });
-        let mut rig = Rig::start_on(fs, rig.settings.clone(), 1_000_000).unwrap();
+        let mut rig = start_without_room(&rig);
         assert_eq!(refused(&mut rig, "refused"), ErrorCode::DiskFull);
         assert_eq!(rig.values("a"), values, "{fsync:?}");
         rig.fs.disarm();
@@ -114,7 +92,7 @@ fn an_offset_that_was_acknowledged_is_not_given_again_though_its_record_is_lost(
     assert_eq!(refused(&mut rig, "refused"), ErrorCode::DiskFull);
     // As a network disk does: what it could not write is no longer in memory.
     let log = Path::new("/data/a-0/00000000000000000000.log");
-    rig.mem.open(log, OpenMode::Write).unwrap().drop_cache();
+    rig.open(log).drop_cache();
     rig.fs.disarm();
     rig.later(RETRY);
     assert_eq!(rig.put("a", "next"), (0, 2));
@@ -128,35 +106,17 @@ fn an_offset_that_was_acknowledged_is_not_given_again_though_its_record_is_lost(
 #[test]
 fn what_groups_had_committed_comes_back_after_a_start_on_a_full_disk() {
     for fsync in [FsyncPolicy::Always, FsyncPolicy::EveryMs(100)] {
-        let mut rig = Rig::new(fsync);
-        rig.create("a", 1, &[]);
+        let mut rig = Rig::with_topic(fsync, "a", 1);
         for offset in 0..20 {
             assert_eq!(rig.put("a", "x"), (0, offset));
         }
-        let commit = Request::Commit {
-            group: b"g",
-            target: target_of("a/0"),
-            offset: OffsetSpec::Offset(15),
-        };
-        assert!(matches!(rig.handle(ALICE, &commit), Handled::Commit(Ok(_))));
-        rig.turn();
+        rig.commit("g", "a/0", 15);
         checkpoint(&mut rig);
-        let fs = FaultFs::new(rig.mem.kill());
-        fs.arm(Fault {
-            at: 0,
-            from_then_on: true,
-            kind: FaultKind::NoSpaceAtSync,
-            reads: false,
-        });
-        let mut rig = Rig::start_on(fs, rig.settings.clone(), 1_000_000).unwrap();
+        let mut rig = start_without_room(&rig);
         let consume = Request::Consume(Consume {
-            group: b"g",
             topic: b"a",
-            from: StartAt::Earliest,
-            ack: AckMode::Manual,
             max_inflight: 100,
-            ack_wait: None,
-            handover_wait: None,
+            ..crate::groups::tests::consume::CONSUME
         });
         rig.handle(BOB, &consume);
         let mut events = Vec::new();
@@ -168,20 +128,14 @@ fn what_groups_had_committed_comes_back_after_a_start_on_a_full_disk() {
                 rig.fs.disarm();
             }
             rig.pass(RETRY);
-            rig.turn();
-            rig.broker.tick(&rig.clock);
+            rig.turn_and_tick();
             rig.ready();
         }
         let [TailEvent::Assigned(_), TailEvent::Records { records, .. }] = &events[..] else {
             panic!("{fsync:?}: {events:?}");
         };
         assert!(records.iter().map(|record| record.offset).eq(15..20));
-        let committed = |rig: &Rig| {
-            rig.broker
-                .groups()
-                .committed_offset("g", "a", 0)
-                .map(|c| c.offset)
-        };
+
         assert_eq!(committed(&rig), Some(15), "{fsync:?}");
         assert_eq!(committed(&rig.killed()), Some(15), "{fsync:?}");
     }
@@ -194,20 +148,12 @@ fn a_torn_end_is_put_aside_though_the_disk_is_full_at_a_sync_of_the_start() {
         .into_iter()
         .flat_map(|kind| (0..40).map(move |at| (kind, at)))
     {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", 1, &[]);
-        rig.put("a", "good");
+        let rig = Rig::with_record(FsyncPolicy::Always, "good");
         let log = Path::new("/data/a-0/00000000000000000000.log");
-        let file = rig.mem.open(log, OpenMode::Write).unwrap();
+        let file = rig.open(log);
         file.write_all_at(b"torn", file.len().unwrap()).unwrap();
         file.sync_data().unwrap();
-        let fs = FaultFs::new(rig.mem.kill());
-        fs.arm(Fault {
-            at,
-            from_then_on: true,
-            kind,
-            reads: false,
-        });
+        let fs = faulty(rig.mem.kill(), fault(at, kind, true));
         let Ok(mut rig) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
             continue;
         };
@@ -229,8 +175,7 @@ fn a_torn_end_is_put_aside_though_the_disk_is_full_at_a_sync_of_the_start() {
 #[test]
 fn a_partition_is_offline_if_startup_cannot_sync_its_newest_records() {
     for kind in [FaultKind::NoSpaceAtSync, FaultKind::Io] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", 2, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 2);
         rig.put("a/0", "old");
         rig.put("a/1", "old");
         checkpoint(&mut rig);
@@ -239,12 +184,7 @@ fn a_partition_is_offline_if_startup_cannot_sync_its_newest_records() {
         for at in 0..30 {
             let fs = FaultFs::new(rig.mem.kill());
             fs.inner().ignore_sync_all();
-            fs.arm(Fault {
-                at,
-                from_then_on: false,
-                kind,
-                reads: false,
-            });
+            fs.arm(fault(at, kind, false));
             let Ok(mut after) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
                 continue;
             };
@@ -283,26 +223,10 @@ fn group_metadata_is_stored_in_order_whichever_operation_fails() {
     }
 }
 
-/// A start after `mem` has crashed, in which every sync finds the disk full.
-fn start_without_room(rig: &Rig, mem: MemFs) -> Rig {
-    let fs = FaultFs::new(mem);
-    fs.arm(Fault {
-        at: 0,
-        from_then_on: true,
-        kind: FaultKind::NoSpaceAtSync,
-        reads: false,
-    });
+/// A start after a kill, in which every sync finds the disk full.
+fn start_without_room(rig: &Rig) -> Rig {
+    let fs = faulty(rig.mem.kill(), fault(0, FaultKind::NoSpaceAtSync, true));
     Rig::start_on(fs, rig.settings.clone(), 1_000_000).unwrap()
-}
-
-fn commit(rig: &mut Rig, offset: i64) {
-    let commit = Request::Commit {
-        group: b"g",
-        target: target_of("a/0"),
-        offset: OffsetSpec::Offset(offset),
-    };
-    assert!(matches!(rig.handle(ALICE, &commit), Handled::Commit(Ok(_))));
-    rig.turn();
 }
 
 fn committed(rig: &Rig) -> Option<i64> {
@@ -313,12 +237,11 @@ fn committed(rig: &Rig) -> Option<i64> {
 #[test]
 fn logs_that_a_full_disk_kept_offline_come_online_when_there_is_room() {
     for partitions in [1, 2] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", partitions, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", partitions);
         rig.put("a/0", "old");
-        commit(&mut rig, 1);
+        rig.commit("g", "a/0", 1);
         rig.put("a/0", "good");
-        let mut rig = start_without_room(&rig, rig.mem.kill());
+        let mut rig = start_without_room(&rig);
         for _ in 0..3 {
             let error = rig.error(&read("a/0", OffsetSpec::Earliest, 0));
             assert_eq!(error.code, ErrorCode::Storage);
@@ -330,13 +253,13 @@ fn logs_that_a_full_disk_kept_offline_come_online_when_there_is_room() {
             rig.later(RETRY / 10);
             // The offsets log is online before the reload.
             assert_eq!(
-                rig.broker.store().check_commits().is_ok(),
+                rig.broker.queries().check_commits().is_ok(),
                 committed(&rig).is_some()
             );
         }
         assert_eq!(committed(&rig), Some(1));
         assert_eq!(rig.put("a/0", "next"), (0, 2));
-        commit(&mut rig, 2);
+        rig.commit("g", "a/0", 2);
         assert!(matches!(rig.sync(), Response::Done));
         assert_eq!(rig.stat("damaged_partitions"), 0);
         assert_eq!(rig.crashed().values("a/0"), ["old", "good", "next"]);
@@ -345,16 +268,14 @@ fn logs_that_a_full_disk_kept_offline_come_online_when_there_is_room() {
 
 #[test]
 fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 2, &[]);
-    rig.put("a/0", "good");
-    rig.put("a/0", "lost");
-    commit(&mut rig, 2);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 2);
+    rig.put_each("a/0", &["good", "lost"]);
+    rig.commit("g", "a/0", 2);
     let mut rig = rig.restarted();
     let old_epoch = rig.broker.store().logs().leader_epoch();
     // Only this log has unsynced records, and a crash has taken the second.
     let path = Path::new("/data/a-0/00000000000000000000.log");
-    let log = rig.mem.open(path, OpenMode::Write).unwrap();
+    let log = rig.open(path);
     log.set_len(log.len().unwrap() / 2).unwrap();
     log.sync_data().unwrap();
     let checkpoints = &rig.broker.store().context().checkpoints;
@@ -368,7 +289,7 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     checkpoints
         .replace_text(Path::new("/data/recovery-point"), &points)
         .unwrap();
-    rig = start_without_room(&rig, rig.mem.kill());
+    rig = start_without_room(&rig);
     assert_eq!(committed(&rig), Some(2));
     let all = Request::Tail(TailFrom::All(b"a", OffsetSpec::Earliest));
     assert!(matches!(rig.handle(BOB, &all), Handled::Streaming(_)));
@@ -378,14 +299,11 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     rig.broker.as_coordinator().take_member_answers();
     assert_eq!(rig.broker.groups().group_summary(b"g").members, 1);
     rig.fs.disarm();
-    rig.pass(RETRY);
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(RETRY);
     assert!(rig.append("a/0", None, "too early").is_err());
     rig.ready();
     assert!(matches!(rig.resume(BOB), Resumed::Ended(_)));
-    for _ in 0..2 {
-        rig.later(RETRY);
-    }
+    rig.later_in_steps(2, RETRY);
     // The member must join again, or it would continue at offset 2.
     assert_eq!(rig.broker.groups().group_summary(b"g").members, 0);
     assert_eq!(rig.put("a/0", "next"), (0, 1));
@@ -402,31 +320,20 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
 #[test]
 fn a_gap_that_startup_cannot_record_is_not_reported_as_damage_later() {
     for at in 0..40 {
-        let mut rig = Rig::new(FsyncPolicy::Never);
-        rig.create("a", 1, &[("segment.bytes", "100")]);
+        let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("segment.bytes", "100")]);
         let values = ["lost", "kept"].map(|word| word.repeat(15));
-        for value in &values {
-            rig.put("a", value);
-        }
+        rig.put_each("a", &values);
         let mem = rig.mem.kill();
         let first = Path::new("/data/a-0/00000000000000000000.log");
         mem.open(first, OpenMode::Write)
             .and_then(|log| log.set_len(0))
             .unwrap();
-        let fs = FaultFs::new(mem);
-        fs.arm(Fault {
-            at,
-            from_then_on: true,
-            kind: FaultKind::NoSpace,
-            reads: false,
-        });
+        let fs = faulty(mem, fault(at, FaultKind::NoSpace, true));
         let Ok(mut rig) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
             continue;
         };
         rig.fs.disarm();
-        for _ in 0..3 {
-            rig.later(RETRY);
-        }
+        rig.later_in_steps(3, RETRY);
         rig.put("a", "next");
         checkpoint(&mut rig);
         assert_eq!(rig.killed().values("a"), [&values[1], "next"], "at {at}");
@@ -441,18 +348,10 @@ fn a_roll_that_finds_the_disk_full_needs_no_restart_and_leaves_no_refused_record
         rig.create("a", 1, &[("segment.bytes", "100"), ("flush.ms", "3600000")]);
         let mut values = ["good", "roll"].map(|word| word.repeat(15)).to_vec();
         rig.put("a", &values[0]);
-        rig.fs.arm(Fault {
-            at,
-            from_then_on: true,
-            kind: FaultKind::NoSpace,
-            reads: false,
-        });
-        let run = rig.append("a", None, &values[1]);
-        rig.flush();
-        if !run.is_ok_and(|run| is_good(rig.broker.verdict(&run), run.first_offset)) {
+        rig.fs.arm(fault(at, FaultKind::NoSpace, true));
+        if rig.try_put("a", &values[1]).is_err() {
             values.pop();
         }
-        rig.broker.end_turn();
         rig.fs.disarm();
         rig.later(RETRY);
         rig.put("a", "next");
@@ -467,7 +366,7 @@ fn a_deletion_that_finds_the_disk_full_leaves_the_topic_whole_or_deleted() {
     let mut rig = full_rig(FsyncPolicy::Always);
     let path = Path::new("/data/topics/a");
     let before = read_file(&rig.mem.disk(), path, 1000).unwrap();
-    assert_eq!(rig.error(&Request::Delete(b"a")).code, ErrorCode::DiskFull);
+    rig.expect_error(&Request::Delete(b"a"), ErrorCode::DiskFull);
     for seed in 0..20 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let after = read_file(&rig.mem.crash(&mut |n| rng.u64(..n)).disk(), path, 1000).unwrap();
@@ -481,8 +380,7 @@ fn a_deletion_that_finds_the_disk_full_leaves_the_topic_whole_or_deleted() {
 
 #[test]
 fn the_schemas_topic_is_synced_before_a_roll_under_every_policy() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("_schemas", 1, &[("segment.bytes", "100")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "_schemas", &[("segment.bytes", "100")]);
     let values = ["kept", "last"].map(|word| word.repeat(15));
     for value in &values {
         rig.append("_schemas", None, value).unwrap();

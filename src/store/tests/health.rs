@@ -1,7 +1,6 @@
 //! What the broker reports about its disk.
 
 use super::*;
-use crate::fs::Fs;
 use crate::record::{ProducerEpoch, Record};
 
 fn disk_warning(rig: &Rig) -> Option<String> {
@@ -36,10 +35,7 @@ fn a_large_disk_is_nearly_full_20_gib_above_min_free_bytes() {
     assert_eq!(disk_warning(&rig), None);
     rig.mem.set_capacity(Some(enough - 1));
     let warning = disk_warning(&rig).unwrap();
-    assert!(
-        warning.contains("--min-free-bytes is 500.0 GiB"),
-        "{warning}"
-    );
+    assert_contains(&warning, "--min-free-bytes is 500.0 GiB");
 }
 
 #[test]
@@ -55,8 +51,7 @@ fn no_deletion_is_advised_that_cannot_let_writes_resume() {
             ..settings(FsyncPolicy::Always)
         });
         rig.put("a", &"x".repeat(record_bytes));
-        let capacity = rig.mem.used_bytes() + MIN_FREE_BYTES - missing_bytes;
-        rig.mem.set_capacity(Some(capacity));
+        rig.leave_free(MIN_FREE_BYTES - missing_bytes);
         let warning = disk_warning(&rig).unwrap();
         assert_eq!(warning.contains("topics trim"), is_advised, "{warning}");
     }
@@ -68,18 +63,18 @@ fn no_trim_is_advised_without_room_for_the_files_that_it_creates() {
     rig.put("a", &"x".repeat(500_000));
     // The reserve is still the small one that 0.7.0 made.
     rig.mem.set_needs_room_to_create();
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     let warning = disk_warning(&rig).unwrap();
     assert!(!warning.contains("topics trim"), "{warning}");
-    assert!(warning.contains("needs 1 MiB"), "{warning}");
+    assert_contains(&warning, "needs 1 MiB");
 
     rig.mem.set_capacity(None);
     let checkpoints = &rig.broker.store().context().checkpoints;
     checkpoints.remove_spare().unwrap();
     checkpoints.ensure_spare().unwrap();
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     let warning = disk_warning(&rig).unwrap();
-    assert!(warning.contains("topics trim"), "{warning}");
+    assert_contains(&warning, "topics trim");
 }
 
 #[test]
@@ -91,9 +86,7 @@ fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
         &[("record.version", "3"), ("segment.bytes", "65536")],
     );
     let put_eight = |rig: &mut Rig| {
-        for _ in 0..8 {
-            rig.put("a", &"x".repeat(40_000));
-        }
+        rig.put_many("a", 8, &"x".repeat(40_000));
     };
     put_eight(&mut rig);
     let now_ms = rig.now().wall_ms;
@@ -104,18 +97,11 @@ fn no_trim_is_advised_that_an_open_transaction_leaves_without_effect() {
         value: None,
         headers: &[],
     };
-    let log = &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .iter_mut()
-        .next()
-        .unwrap()
-        .log;
+    let log = rig.log("a");
     log.append_transactional(producer, [record].into_iter(), now_ms)
         .unwrap();
     put_eight(&mut rig);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     let warning = disk_warning(&rig).unwrap();
     let command = "mini-broker topics trim --before latest --dry-run a";
     assert_eq!(warning.split('`').nth(1), Some(command), "{warning}");
@@ -126,21 +112,10 @@ fn the_advised_trim_is_of_the_largest_topic_although_a_smaller_one_has_been_read
     let mut rig = Rig::new(FsyncPolicy::Always);
     for (topic, records) in [("unread", 12), ("read", 8)] {
         rig.create(topic, 1, &[("segment.bytes", "65536")]);
-        for _ in 0..records {
-            rig.put(topic, &"x".repeat(40_000));
-        }
+        rig.put_many(topic, records, &"x".repeat(40_000));
     }
-    let commit = Request::Commit {
-        group: b"g",
-        target: Target {
-            topic: b"read",
-            partition: Some(0),
-        },
-        offset: OffsetSpec::Offset(8),
-    };
-    rig.handle(ALICE, &commit);
-    rig.turn();
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.commit("g", "read/0", 8);
+    rig.leave_free(0);
     let warning = disk_warning(&rig).unwrap();
     let commands: Vec<_> = warning.split('`').skip(1).step_by(2).collect();
     let expected = [
@@ -158,10 +133,7 @@ fn next_health(rig: &mut Rig) -> Result<(), String> {
 }
 
 fn assert_refused(rig: &mut Rig, topic: &str, bytes: usize) {
-    let appended = rig.append(topic, None, &"x".repeat(bytes));
-    rig.flush();
-    assert!(!appended.is_ok_and(|run| rig.broker.verdict(&run).error.is_none()));
-    rig.broker.end_turn();
+    assert!(rig.try_put(topic, &"x".repeat(bytes)).is_err());
 }
 
 #[test]
@@ -169,13 +141,13 @@ fn health_fails_until_the_refused_append_would_fit() {
     let mut rig = Rig::new(FsyncPolicy::Always);
     rig.put("a", "first");
     let files = rig.files("/data/a-0", "");
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 200_000));
+    rig.leave_free(200_000);
     assert_eq!(next_health(&mut rig), Ok(()));
     assert_refused(&mut rig, "a", 300_000);
     assert_eq!(rig.stat("ready"), 0);
     rig.put("a", "a small record still fits");
     assert!(next_health(&mut rig).unwrap_err().contains("disk is full"));
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 400_000));
+    rig.leave_free(400_000);
     assert_eq!(next_health(&mut rig), Ok(()));
     assert_eq!(rig.files("/data/a-0", ""), files);
 }
@@ -183,7 +155,7 @@ fn health_fails_until_the_refused_append_would_fit() {
 #[test]
 fn health_follows_a_full_disk_without_any_append() {
     let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     assert!(next_health(&mut rig).is_err());
     rig.mem.set_capacity(None);
     assert_eq!(next_health(&mut rig), Ok(()));
@@ -259,9 +231,7 @@ fn a_session_that_reads_a_flush_result_too_late_fails_an_assertion() {
     let mut rig = Rig::new(FsyncPolicy::Never);
     let run = rig.append("a", None, "x").unwrap();
     rig.turn();
-    let now = rig.now();
-    let mut identity = Identity::new(ALICE, "peer".into());
-    rig.broker.gate(now).caller(&mut identity).verdict(&run);
+    rig.call(ALICE, |caller| caller.verdict(&run).good_below);
 }
 
 #[test]
@@ -269,7 +239,7 @@ fn a_directory_without_a_topic_file_fails_health_once_an_append_to_it_is_refused
     let mut rig = Rig::new(FsyncPolicy::Never);
     rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
     let log = Path::new("/data/copy-0/00000000000000000007.log");
-    rig.mem.open(log, crate::fs::OpenMode::CreateNew).unwrap();
+    rig.mem.open(log, OpenMode::CreateNew).unwrap();
     rig = rig.restarted();
     assert_eq!(next_health(&mut rig), Ok(()));
     assert_refused(&mut rig, "copy", 1);
@@ -282,7 +252,7 @@ fn no_trim_of_a_compacted_topic_is_advised() {
     rig.create("table", 1, &[("cleanup.policy", "compact")]);
     rig.put_keyed("table", "key", Some(&"x".repeat(500_000)));
     rig.put("clicks", &"x".repeat(400_000));
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     let warning = disk_warning(&rig).unwrap();
-    assert!(warning.contains("--dry-run clicks`"), "{warning}");
+    assert_contains(&warning, "--dry-run clicks`");
 }

@@ -1,7 +1,6 @@
 //! Small appends that are durable through the journal.
 
 use super::*;
-use crate::fs::Fs;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -10,8 +9,7 @@ fn rig_with_journal(configs: &[(&str, &str)]) -> Rig {
     rig.broker.store_mut().use_small_journal(8192);
     rig.create("a", 3, configs);
     rig.put_keyed("start", "k", Some("v"));
-    rig.later(INTERVAL);
-    rig.later(INTERVAL);
+    rig.later_in_steps(2, INTERVAL);
     assert!(has_journal(&rig));
     rig
 }
@@ -69,11 +67,8 @@ fn a_read_between_append_and_flush_costs_no_extra_sync() {
 
 #[test]
 fn the_journal_is_created_after_64_synced_appends() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 3, &[]);
-    for _ in 0..63 {
-        rig.put("a/0", "x");
-    }
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 3);
+    rig.put_many("a/0", 63, "x");
     rig.later(INTERVAL);
     assert!(!has_journal(&rig));
     rig.put("a/0", "x");
@@ -145,9 +140,7 @@ fn a_replay_that_found_the_disk_full_is_completed_when_there_is_room() {
     assert!(put_all(&mut full, "y").is_empty());
     assert!(has_journal(&full));
     full.mem.set_capacity(None);
-    full.later(INTERVAL);
-    full.later(INTERVAL);
-    full.later(INTERVAL);
+    full.later_in_steps(3, INTERVAL);
     assert!(!has_journal(&full));
     assert_eq!(put_all(&mut full, "y").len(), 3);
     assert_eq!(full.crashed().values("a/0"), ["x", "y"]);
@@ -168,9 +161,7 @@ fn journaled_records_survive_a_kill_and_a_startup_in_which_the_disk_is_full_for_
         let Ok(mut rig) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
             continue;
         };
-        for _ in 0..20 {
-            rig.later(INTERVAL);
-        }
+        rig.later_in_steps(20, INTERVAL);
         for target in ["a/0", "a/1", "a/2"] {
             assert_eq!(rig.values(target), ["x"], "{failures} from {at}");
         }
@@ -190,15 +181,7 @@ fn offsets_after_a_damaged_entry_are_not_reused() {
     let mut rig = rig_with_journal(&[]);
     put_all(&mut rig, "x");
     put_all(&mut rig, "y");
-    let mem = rig.mem.crash(&mut |_| 0);
-    let file = mem
-        .open(
-            &rig.settings.data_dir.join("journal.0"),
-            crate::fs::OpenMode::Write,
-        )
-        .unwrap();
-    file.write_all_at(b"damage", 70).unwrap();
-    let mut recovered = Rig::start(mem, rig.settings.clone()).unwrap();
+    let mut recovered = crashed_with_damage(&rig, 70, b"damage");
     assert_eq!(recovered.put("a/0", "z"), (0, 2));
     assert_eq!(recovered.values("a/1"), ["x", "y"]);
 }
@@ -206,10 +189,7 @@ fn offsets_after_a_damaged_entry_are_not_reused() {
 /// Starts after a power cut, with bytes of `journal.0` overwritten.
 fn crashed_with_damage(rig: &Rig, position: u64, bytes: &[u8]) -> Rig {
     let mem = rig.mem.crash(&mut |_| 0);
-    let file = mem.open(
-        &rig.settings.data_dir.join("journal.0"),
-        crate::fs::OpenMode::Write,
-    );
+    let file = mem.open(&rig.settings.data_dir.join("journal.0"), OpenMode::Write);
     file.unwrap().write_all_at(bytes, position).unwrap();
     Rig::start(mem, rig.settings.clone()).unwrap()
 }
@@ -299,13 +279,7 @@ fn a_startup_drops_the_entries_of_a_deleted_topic_only_if_the_deletion_is_durabl
     for at in 0..40 {
         let rig = rig_after_a_failed_deletion();
         let mem = rig.mem.kill();
-        let fs = FaultFs::new(mem.clone());
-        fs.arm(Fault {
-            at,
-            from_then_on: false,
-            kind: FaultKind::Io,
-            reads: false,
-        });
+        let fs = faulty(mem.clone(), fault(at, FaultKind::Io, false));
         drop(Rig::start_on(fs, rig.settings.clone(), rig.now().wall_ms));
         let mut recovered = Rig::start(mem.crash(&mut |_| 0), rig.settings.clone()).unwrap();
         if recovered.topic_names().contains(&"a".to_owned()) {
@@ -348,9 +322,7 @@ fn a_foreign_file_does_not_make_a_deleted_topic_look_like_one_without_its_file()
     let mut rig = Rig::new(FsyncPolicy::Always);
     // So many lines that a deletion alone does not rewrite recovery-point.
     rig.create("wide", 40, &[]);
-    for number in 0..40 {
-        rig.put(&format!("wide/{number}"), "x");
-    }
+    rig.put_everywhere("wide", 40);
     rig.create("a", 1, &[]);
     rig.put("a", "old");
     rig.later(INTERVAL);
@@ -378,28 +350,9 @@ fn a_torn_first_commit_over_an_earlier_pass_is_not_damage() {
 fn a_failed_background_sync_counts_even_if_another_sync_has_overtaken_it() {
     let mut rig = rig_with_journal(&[]);
     rig.put("a/0", "journaled");
-    let (key, _) = rig
-        .broker
-        .store()
-        .logs()
-        .find_partition(target_of("a/0"))
-        .unwrap();
-    let (_, target) = rig
-        .broker
-        .store()
-        .partitions()
-        .get(key)
-        .unwrap()
-        .log
-        .sync_target(4096);
+    let (_, target) = rig.log("a/0").sync_target(4096);
     rig.put("a/0", &"x".repeat(50_000));
-    let log = &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .get_mut(key)
-        .unwrap()
-        .log;
+    let log = rig.log("a/0");
     assert_eq!(log.recovery_point(), 2);
     let failure = Err(std::io::ErrorKind::StorageFull.into());
     assert!(log.finish_background_sync(target, failure).is_err());

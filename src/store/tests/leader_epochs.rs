@@ -1,9 +1,9 @@
 //! Leader epochs across starts, losses and disk errors.
 
+use super::recovery::{hide_log, restore_log};
 use super::*;
 use crate::api::Piece;
 use crate::format::batch::BatchHead;
-use crate::fs::{Fs, OpenMode};
 use crate::storage::BatchLimits;
 
 impl Rig {
@@ -16,19 +16,7 @@ impl Rig {
 
     /// The leader epoch of each offset, as a Kafka consumer gets it.
     fn fetched_epochs(&mut self, target: &str) -> Vec<i32> {
-        let (key, _) = self
-            .broker
-            .store()
-            .logs()
-            .find_partition(target_of(target))
-            .unwrap();
-        let log = &mut self
-            .broker
-            .store_mut()
-            .partitions_mut()
-            .get_mut(key)
-            .unwrap()
-            .log;
+        let log = self.log(target);
         let limits = BatchLimits {
             max_bytes: 1 << 20,
             made_bytes: 1 << 20,
@@ -59,15 +47,13 @@ impl Rig {
 #[test]
 fn an_epoch_ends_where_a_power_cut_truncated_the_log_in_every_record_version() {
     for version in ["1", "2", "3"] {
-        let mut rig = Rig::new(FsyncPolicy::Never);
-        rig.create("a", 1, &[("record.version", version)]);
+        let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("record.version", version)]);
         rig.put("a", "synced");
         rig.sync();
         rig.put("a", "lost");
         assert_eq!(rig.fetched_epochs("a"), [1, 1]);
         let mut rig = rig.crashed();
-        rig.put("a", "new");
-        rig.put("a", "new");
+        rig.put_each("a", &["new", "new"]);
         let mut rig = rig.restarted().restarted();
         rig.put("a", "newer");
         assert_eq!(rig.fetched_epochs("a"), [1, 2, 2, 4], "version {version}");
@@ -101,8 +87,7 @@ fn a_recreated_topic_does_not_inherit_epochs() {
     let mut rig = rig.restarted();
     rig.reply(&Request::Delete(b"a"));
     rig.settle();
-    rig.put("a", "new");
-    rig.put("a", "new");
+    rig.put_each("a", &["new", "new"]);
     assert_eq!(rig.killed().fetched_epochs("a"), [2, 2]);
 }
 
@@ -110,15 +95,12 @@ fn a_recreated_topic_does_not_inherit_epochs() {
 fn a_partition_that_was_offline_keeps_its_epochs() {
     // With one partition, the whole topic is not served.
     for partitions in [1, 2] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", partitions, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", partitions);
         rig.put("a/0", "x");
         let mut rig = rig.restarted();
         rig.put("a/0", "y");
-        let log = Path::new("/data/a-0/00000000000000000000.log");
-        let (mem, saved) = (rig.mem.kill(), Path::new("/data/a-0/saved"));
-        mem.rename(log, saved).unwrap();
-        mem.create_dir(log).unwrap();
+        let mem = rig.mem.kill();
+        hide_log(&mem);
         let mut rig = Rig::start(mem, rig.settings.clone()).unwrap();
         assert!(
             rig.broker
@@ -126,8 +108,7 @@ fn a_partition_that_was_offline_keeps_its_epochs() {
                 .end_of_epoch(target_of("a/0"), 2)
                 .is_err()
         );
-        rig.mem.remove_dir(log).unwrap();
-        rig.mem.rename(saved, log).unwrap();
+        restore_log(&rig.mem);
         let mut rig = rig.killed();
         assert_eq!(rig.fetched_epochs("a/0"), [1, 2]);
         assert_eq!(rig.end_of_epoch("a/0", 3), Some((2, 2)));
@@ -163,10 +144,7 @@ fn a_damaged_file_is_reported_and_replaced() {
         crate::dump::directory::check_files(&rig.mem.disk(), root, &no_faults, &mut |_| Ok(()))
             .unwrap()
     };
-    let file = rig
-        .mem
-        .open(Path::new("/data/leader-epochs"), OpenMode::Write);
-    let file = file.unwrap();
+    let file = rig.open("/data/leader-epochs");
     file.write_all_at(b"0", file.len().unwrap() - 2).unwrap();
     assert_eq!(findings(&rig), 1);
     let mut rig = rig.killed();

@@ -24,9 +24,7 @@ fn restart(rig: &Rig, (name, value): Limit) -> Rig {
 fn filled(limit: Limit, configs: &[(&str, &str)], age: Duration) -> Rig {
     let mut rig = restart(&Rig::new(FsyncPolicy::Always), limit);
     rig.create("t", 1, configs);
-    for _ in 0..10 {
-        rig.put("t", &"x".repeat(50_000));
-    }
+    rig.put_many("t", 10, &"x".repeat(50_000));
     rig.later(age);
     rig
 }
@@ -62,18 +60,14 @@ fn a_mistyped_limit_warns_from_the_start_until_15_minutes_after_the_deletion() {
     for (earlier, value, change, loss) in cases {
         let mut rig = restart(&filled(earlier, &[], 60 * MINUTE), (earlier.0, value));
         let warning = rig.warning(KIND).unwrap();
-        for words in [change, "is about to delete", loss] {
-            assert!(warning.contains(words), "{warning}");
-        }
+        assert_contains_all(&warning, &[change, "is about to delete", loss]);
         rig.later(FIRST_CHECK / 2);
         assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
         rig.later(FIRST_CHECK / 2);
         assert_eq!(rig.offsets("t"), [(0, 10, 10)], "{warning}");
         rig.later(15 * MINUTE);
         let warning = rig.warning(KIND).unwrap();
-        for words in [change, "15 min ago", loss] {
-            assert!(warning.contains(words), "{warning}");
-        }
+        assert_contains_all(&warning, &[change, "15 min ago", loss]);
         rig.later(MINUTE);
         assert_eq!(rig.warning(KIND), None);
     }
@@ -89,10 +83,7 @@ fn the_warning_outlasts_restarts_until_15_minutes_after_the_deletion() {
         let typo = (earlier.0, value);
         let expect = |rig: &Rig, words: &str| {
             let warning = rig.warning(KIND).expect(words);
-            assert!(
-                warning.contains(change) && warning.contains(words),
-                "{warning}"
-            );
+            assert_contains_all(&warning, &[change, words]);
         };
         let mut rig = filled(earlier, &[], 60 * MINUTE);
         for _ in 0..3 {
@@ -141,10 +132,7 @@ fn records_that_outlast_the_first_check_but_not_the_next_are_announced() {
     let mut rig = restart(&filled(QUARTER, &[], MINUTE), ("retention.ms", "3m"));
     rig.later(FIRST_CHECK);
     let warning = rig.warning(KIND).unwrap();
-    assert!(
-        warning.contains("is about to delete 10 records"),
-        "{warning}"
-    );
+    assert_contains(&warning, "is about to delete 10 records");
     rig.later(5 * MINUTE);
     assert!(rig.warning(KIND).unwrap().contains("began to delete"));
 }
@@ -217,10 +205,7 @@ fn a_total_limit_that_exempt_topics_exceed_announces_only_sealed_segments() {
 #[test]
 fn the_warning_ends_at_the_next_check_if_the_topic_gets_its_own_limit() {
     let mut rig = restart(&filled(QUARTER, &[], 60 * MINUTE), ("retention.ms", "3m"));
-    rig.reply(&Request::Alter {
-        topic: b"t",
-        configs: vec![QUARTER],
-    });
+    rig.set_config("t", QUARTER);
     rig.later(FIRST_CHECK);
     assert_eq!(rig.warning(KIND), None);
     assert_eq!(rig.offsets("t"), [(0, 0, 10)]);
@@ -229,8 +214,7 @@ fn the_warning_ends_at_the_next_check_if_the_topic_gets_its_own_limit() {
 #[test]
 fn only_a_limit_that_deletes_is_named_and_never_a_flag_for_the_policy() {
     let restart_with = |rig: &Rig, limits: &[Limit]| {
-        let mut settings = settings(FsyncPolicy::Always);
-        settings.configs = limits.iter().map(|&(k, v)| (k.into(), v.into())).collect();
+        let settings = configured(FsyncPolicy::Always, limits);
         Rig::start_at(rig.mem.kill(), settings, rig.now().wall_ms).unwrap()
     };
     let lowered = [

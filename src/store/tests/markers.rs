@@ -1,35 +1,19 @@
 //! Starting after a crash with a damaged transaction marker that no producer snapshot covers.
 
 use super::*;
-use crate::fs::{Fs, OpenMode};
 use crate::record::TxnOutcome::{Abort, Commit};
 use crate::record::{ProducerEpoch, Record, Records, TxnOutcome};
-use crate::storage::{Error, Log};
+use crate::storage::Error;
 
 /// A batch has 69 bytes here, and a marker 78.
 const MARKER: u64 = 69;
 /// Everything after the marker's magic byte.
 const WHOLE: (u64, usize) = (MARKER + 17, 61);
 
-fn log(rig: &mut Rig) -> &mut Log {
-    &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .iter_mut()
-        .next()
-        .unwrap()
-        .log
-}
-
 /// Transactions of one producer, as epoch and outcome, with the values 0, 1 and so on. After a kill, a range of their bytes is overwritten.
 fn damaged(transactions: &[(i16, TxnOutcome)], (position, len): (u64, usize)) -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create(
-        "a",
-        1,
-        &[("record.version", "3"), ("index.interval.bytes", "1")],
-    );
+    let configs = &[("record.version", "3"), ("index.interval.bytes", "1")];
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", configs);
     let now_ms = rig.now().wall_ms;
     for (value, &(epoch, outcome)) in (b'0'..).zip(transactions) {
         let producer = ProducerEpoch { id: 7, epoch };
@@ -39,16 +23,15 @@ fn damaged(transactions: &[(i16, TxnOutcome)], (position, len): (u64, usize)) ->
             value: Some(&[value]),
             headers: &[],
         };
-        log(&mut rig)
+        rig.log("a")
             .append_transactional(producer, [record].into_iter(), now_ms)
             .unwrap();
-        log(&mut rig)
+        rig.log("a")
             .append_marker(producer, outcome, now_ms)
             .unwrap();
     }
     // The damage is below the recovery point, so only the replay of the producers reads it.
-    rig.put("a", "x");
-    rig.put("a", "y");
+    rig.put_each("a", &["x", "y"]);
     rig.later(Duration::from_secs(2));
     let mem = rig.mem.kill();
     let file = mem.open(
@@ -63,7 +46,7 @@ fn damaged(transactions: &[(i16, TxnOutcome)], (position, len): (u64, usize)) ->
 
 /// What a reader of committed records gets if it continues after damage; `?` where it stops early.
 fn committed(rig: &mut Rig) -> String {
-    let (log, mut records, mut offset) = (log(rig), Records::new(), 0);
+    let (log, mut records, mut offset) = (rig.log("a"), Records::new(), 0);
     while offset < log.last_stable_offset() {
         let next = match log.read(offset, 100, 1 << 20, CrcMode::Check, &mut records) {
             Err(Error::Corrupt(damage)) => damage.next,
@@ -103,7 +86,7 @@ fn committed_readers_stop_before_an_unknown_outcome_at_every_start() {
         let mut rig = damaged(transactions, WHOLE);
         for _ in 0..3 {
             rig.later(Duration::from_secs(2));
-            assert!(log(&mut rig).is_damaged());
+            assert!(rig.log("a").is_damaged());
             assert_eq!(committed(&mut rig), "?", "{transactions:?}");
             rig = rig.restarted();
         }

@@ -1,7 +1,6 @@
 //! A start without a setting that kept more data.
 
 use super::*;
-use crate::fs::{Fs, OpenMode};
 use crate::groups::tests::consume::commit_at;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -12,10 +11,7 @@ const FOREVER: (&str, &str) = ("retention.ms", "-1");
 /// Restarts with only these settings, and runs for an hour.
 fn restart(rig: &Rig, configs: &[(&str, &str)]) -> Rig {
     let settings = Settings {
-        configs: configs
-            .iter()
-            .map(|&(name, value)| (name.into(), value.into()))
-            .collect(),
+        configs: configured(FsyncPolicy::Always, configs).configs,
         ..rig.settings.clone()
     };
     let mut rig = Rig::start_at(rig.mem.kill(), settings, rig.now().wall_ms).unwrap();
@@ -42,13 +38,14 @@ fn older_topics_keep_the_value_across_restarts_and_new_ones_get_the_default() {
         assert_eq!(rig.values("t"), ["old"]);
         assert_eq!(rig.offsets("new"), [(0, 1, 1)]);
         let warning = rig.warning(KIND).unwrap();
-        for part in [
-            &format!("`--config {name}={value}`"),
-            "1 older topic (t)",
-            &format!("--config {name}=default --dry-run"),
-        ] {
-            assert!(warning.contains(part), "{warning}");
-        }
+        assert_contains_all(
+            &warning,
+            &[
+                &format!("`--config {name}={value}`"),
+                "1 older topic (t)",
+                &format!("--config {name}=default --dry-run"),
+            ],
+        );
         let Response::Described { configs, .. } = rig.reply(&Request::Describe(b"t")) else {
             panic!("t is not described");
         };
@@ -99,8 +96,8 @@ fn a_nearly_full_disk_deletes_nothing_and_names_the_value() {
     rig.later(MONTH);
     assert_eq!(rig.values("t"), ["old"]);
     let warning = rig.warning("disk_space").unwrap();
-    assert!(warning.contains("retention.ms=-1`"), "{warning}");
-    assert!(warning.contains("retention.ms=default"), "{warning}");
+    assert_contains(&warning, "retention.ms=-1`");
+    assert_contains(&warning, "retention.ms=default");
 }
 
 #[test]
@@ -132,9 +129,8 @@ fn a_restored_copy_keeps_the_value_and_protects_it_for_a_day_against_another() {
 
 #[test]
 fn a_request_may_not_drop_by_omission_what_keeps_the_records_of_a_topic() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
     let configs = [FOREVER, ("retention.bytes", "1000"), ("segment.ms", "5000")];
-    rig.create("t", 1, &configs);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "t", &configs);
     let check = |rig: &Rig, omitted: &[&str]| {
         let resets: Vec<_> = omitted.iter().map(|&name| (name, "default")).collect();
         rig.broker.store().check_omissions(b"t", &resets, omitted)
@@ -158,8 +154,7 @@ fn a_request_may_omit_a_setting_that_the_new_policy_does_not_use() {
         (FOREVER, "delete", "compact"),
         (tombstones, "compact", "delete"),
     ] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("t", 1, &[setting]);
+        let mut rig = Rig::with_configs(FsyncPolicy::Always, "t", &[setting]);
         rig.put("t", "record");
         rig.alter("t", &[("cleanup.policy", unused_by)]);
         let check = |policy| {

@@ -1,20 +1,19 @@
 //! Segments that hold offsets of the next one, after a copy in two passes or a power cut.
 
 use super::*;
-use crate::fs::{Fs, OpenMode, read_file};
+use crate::fs::read_file;
 
 const DIR: &str = "/data/a-0";
 const WARNING: &str = "segments_overlap";
 
 /// Several segments. All keys differ, so compaction leaves no gap that would look like damage.
 fn filled(record_version: &str, policy: &str) -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
     let configs = [
         ("record.version", record_version),
         ("cleanup.policy", policy),
         ("segment.bytes", "600"),
     ];
-    rig.create("a", 1, &configs);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &configs);
     for n in 0..60 {
         rig.put_keyed("a", &format!("k{n}"), Some(&n.to_string()));
     }
@@ -53,7 +52,7 @@ fn a_read_reports_the_segments_of_an_earlier_copy() {
             assert_eq!(rig.warning(WARNING), None, "startup does not look");
             assert!(!rig.values("a").is_empty());
             let warning = rig.warning(WARNING).expect(record_version);
-            assert!(warning.contains("00000000000000000000.log"), "{warning}");
+            assert_contains(&warning, "00000000000000000000.log");
             rig = rig.restarted();
         }
     }
@@ -64,14 +63,7 @@ fn the_background_check_reports_the_segments_of_an_earlier_copy() {
     for record_version in ["2", "3"] {
         let mut rig = copied_twice(record_version);
         assert_eq!(rig.warning(WARNING), None);
-        let log = &mut rig
-            .broker
-            .store_mut()
-            .partitions_mut()
-            .iter_mut()
-            .next()
-            .unwrap()
-            .log;
+        let log = rig.log("a");
         crate::storage::SegmentCheck::recheck(log, 0);
         assert!(rig.warning(WARNING).is_some(), "{record_version}");
     }

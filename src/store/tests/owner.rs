@@ -1,29 +1,21 @@
 //! A data directory that somebody takes away from its broker.
 
 use super::*;
-use crate::fs::{Fs, OpenMode, read_file};
 
 const LOCK: &str = "/data/LOCK";
 
-fn lock_text(rig: &Rig) -> String {
-    let text = read_file(&rig.mem.disk(), Path::new(LOCK), 1000).unwrap();
-    String::from_utf8(text).unwrap()
-}
-
 #[test]
 fn a_removed_lock_lets_nobody_in_and_is_put_back() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    rig.put("a", "x");
-    let before = lock_text(&rig);
+    let mut rig = Rig::with_record(FsyncPolicy::Always, "x");
+    let before = rig.text(LOCK);
     assert!(before.starts_with("process "), "{before}");
     rig.mem.remove_file(Path::new(LOCK)).unwrap();
     let error = Rig::start(rig.mem.clone(), rig.settings.clone()).expect_err("it is owned");
-    assert!(error.contains("another broker owns /data"), "{error}");
+    assert_contains(&error, "another broker owns /data");
     assert!(error.ends_with("directory with --data-dir"), "{error}");
     rig.pass(Duration::from_secs(2));
     rig.put("a", "y");
-    assert_eq!(lock_text(&rig), before);
+    assert_eq!(rig.text(LOCK), before);
 }
 
 #[test]
@@ -44,8 +36,7 @@ fn a_broker_whose_directory_is_taken_over_takes_no_more_appends() {
         } else {
             "process 7"
         };
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", 1, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
         rig.put("a", "x");
         if is_removed {
             remove(&rig.mem);
@@ -58,8 +49,7 @@ fn a_broker_whose_directory_is_taken_over_takes_no_more_appends() {
         assert!(error.message.contains(reason), "{error}");
         assert_eq!(rig.values("a"), ["x"], "readers are still served");
         rig.pass(Duration::from_hours(24));
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
         assert_eq!(rig.broker.next_deadline(), None, "it does nothing there");
         let error = rig.broker.close(&rig.clock).expect_err("no marker of ours");
         assert!(error.contains(reason), "{error}");
@@ -71,12 +61,12 @@ fn a_broker_whose_directory_is_taken_over_takes_no_more_appends() {
 #[test]
 fn health_does_not_reveal_the_control_password_of_the_new_owner() {
     let mut rig = Rig::new(FsyncPolicy::Always);
-    let lock = rig.mem.open(Path::new(LOCK), OpenMode::Write).unwrap();
+    let lock = rig.open(LOCK);
     lock.write_all_at(b"process 7, start 0123456789abcdef\n", 0)
         .unwrap();
     rig.pass(Duration::from_secs(2));
     let now = rig.now();
     let reason = rig.broker.store_mut().check_health(now).unwrap_err();
-    assert!(reason.contains("taken it over (process 7)"), "{reason}");
+    assert_contains(&reason, "taken it over (process 7)");
     assert!(!reason.contains("0123456789abcdef"), "{reason}");
 }

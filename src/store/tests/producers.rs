@@ -1,17 +1,12 @@
 //! What an idempotent producer is told of a batch that it sends again.
 
 use super::*;
-use crate::api::{AppendedBatch, BatchFault, Code, RequestError};
+use crate::api::{AppendedBatch, BatchFault, Code};
 use crate::format::batch::{BatchBuilder, set_create_time};
 use crate::format::compression::Codec;
-use crate::fs::{Fs, OpenMode};
 use crate::record::Record;
 
-/// A batch of two records by producer 7.
-fn batch(epoch: i16, sequence: i32) -> Vec<u8> {
-    batch_of(7, epoch, sequence)
-}
-
+/// A batch of two records.
 fn batch_of(producer: i64, epoch: i16, sequence: i32) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut builder = BatchBuilder::new(0, 1000, &mut bytes);
@@ -33,17 +28,25 @@ fn batch_of(producer: i64, epoch: i16, sequence: i32) -> Vec<u8> {
     bytes
 }
 
+/// Sends a batch of producer 7.
 fn send(rig: &mut Rig, epoch: i16, sequence: i32) -> Result<AppendedBatch, RequestError> {
+    produce(rig, "a/0", &batch_of(7, epoch, sequence))
+}
+
+fn produce(rig: &mut Rig, target: &str, batch: &[u8]) -> Result<AppendedBatch, RequestError> {
     let now = rig.now();
-    let bytes = batch(epoch, sequence);
     rig.broker
-        .append_encoded(target_of("a/0"), &bytes, true, now)
+        .append_encoded(target_of(target), batch, true, now)
+}
+
+/// Sends the first batch of a producer, and returns its offset.
+fn send_first(rig: &mut Rig, target: &str, producer: i64) -> i64 {
+    let sent = produce(rig, target, &batch_of(producer, 0, 0));
+    sent.unwrap().run.first_offset
 }
 
 fn rig() -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("record.version", "3")]);
-    rig
+    Rig::with_configs(FsyncPolicy::Always, "a", &[("record.version", "3")])
 }
 
 #[test]
@@ -74,8 +77,7 @@ fn a_retry_is_stored_once_if_the_wall_clock_steps_during_a_restart() {
     let wall_ms = rig.now().wall_ms + 2 * DAY_MS;
     let mut rig = Rig::start_at(rig.mem.kill(), rig.settings.clone(), wall_ms).unwrap();
     let retry_after_a_roll = |rig: &mut Rig| {
-        rig.put("a", &"x".repeat(100));
-        rig.put("a", &"x".repeat(100));
+        rig.put_many("a", 2, &"x".repeat(100));
         let retry = send(rig, 0, 0).unwrap();
         rig.turn();
         retry.run.first_offset
@@ -91,11 +93,7 @@ fn producers_expire_after_a_day_of_uptime_with_daily_restarts() {
         let mut rig = rig();
         rig.alter("a", &[("retention.ms", "-1")]);
         for day in 0..160 {
-            let batch = batch_of(day, 0, 0);
-            let now = rig.now();
-            rig.broker
-                .append_encoded(target_of("a/0"), &batch, true, now)
-                .unwrap();
+            send_first(&mut rig, "a/0", day);
             rig.turn();
             rig.later(Duration::from_hours(10));
             rig = rig.after_downtime(Duration::from_hours(14), is_clean);
@@ -147,19 +145,9 @@ fn a_gap_and_an_old_epoch_are_refused_by_name() {
     let mut rig = rig();
     send(&mut rig, 1, 0).unwrap();
     let refusal = send(&mut rig, 1, 4).unwrap_err();
-    assert_eq!(refusal.code, Code::Batch(BatchFault::OutOfOrder));
-    assert!(
-        refusal.message.contains("sequence 4"),
-        "{}",
-        refusal.message
-    );
+    assert_error(&refusal, Code::Batch(BatchFault::OutOfOrder), "sequence 4");
     let refusal = send(&mut rig, 0, 2).unwrap_err();
-    assert_eq!(refusal.code, Code::Batch(BatchFault::Fenced));
-    assert!(
-        refusal.message.contains("producer 7"),
-        "{}",
-        refusal.message
-    );
+    assert_error(&refusal, Code::Batch(BatchFault::Fenced), "producer 7");
     rig.turn();
     assert_eq!(rig.offsets("a"), [(0, 0, 2)]);
 }
@@ -172,15 +160,9 @@ fn a_deletion_that_failed_takes_nothing_from_a_producer_later() {
             let mut rig = rig();
             send(&mut rig, 0, 0).unwrap();
             rig.turn();
-            rig.fs.arm(Fault {
-                at,
-                from_then_on: true,
-                kind,
-                reads: false,
-            });
+            rig.fs.arm(fault(at, kind, true));
             let response = rig.reply(&Request::Delete(b"a"));
-            let is_over = rig.fs.struck() == 0;
-            rig.fs.disarm();
+            let is_over = rig.disarm() == 0;
             if is_over {
                 break;
             }
@@ -220,26 +202,22 @@ fn a_batch_that_a_full_disk_refused_still_comes_before_the_next_once_there_is_ro
 
 #[test]
 fn a_produce_to_a_lost_directory_leaves_the_topic_file_alone() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    let file = |rig: &Rig| crate::fs::read_file(&rig.mem.disk(), Path::new("/data/topics/a"), 1000);
-    let before = file(&rig).unwrap();
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
+    let before = rig.text("/data/topics/a");
     for name in ["/data/LOCK", "/data/broker.properties"] {
         rig.mem.remove_file(Path::new(name)).unwrap();
     }
     rig.pass(Duration::from_secs(2));
     let refusal = send(&mut rig, 0, 0).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::ReadOnly);
-    assert_eq!(file(&rig).unwrap(), before);
+    assert_eq!(rig.text("/data/topics/a"), before);
 }
 
 #[test]
 fn an_invalid_batch_does_not_change_the_record_version() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("cleanup.policy", "compact")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &[("cleanup.policy", "compact")]);
     assert_eq!(*send(&mut rig, 0, 0).unwrap_err().records, [0, 1]);
-    let file = crate::fs::read_file(&rig.mem.disk(), Path::new("/data/topics/a"), 1000).unwrap();
-    assert!(!String::from_utf8(file).unwrap().contains("record.version"));
+    assert!(!rig.text("/data/topics/a").contains("record.version"));
 }
 
 #[test]
@@ -247,13 +225,8 @@ fn appends_before_a_failed_deletion_in_the_same_turn_are_acknowledged() {
     let mut rig = rig();
     let sent = send(&mut rig, 0, 0).unwrap();
     // The topic file can be neither marked nor restored.
-    rig.fs.arm(Fault {
-        at: 0,
-        from_then_on: true,
-        kind: FaultKind::Io,
-        reads: false,
-    });
-    assert_eq!(rig.error(&Request::Delete(b"a")).code, ErrorCode::Storage);
+    rig.fail_always(FaultKind::Io);
+    rig.expect_error(&Request::Delete(b"a"), ErrorCode::Storage);
     assert!(send(&mut rig, 0, 2).is_err());
     rig.fs.disarm();
     rig.flush();
@@ -279,14 +252,11 @@ fn a_wrong_append_time_does_not_expire_a_producer_that_has_no_snapshot() {
     rig.pass(Duration::from_secs(1));
     rig.put("a", "next segment");
     rig.broker.close(&rig.clock).unwrap();
-    let files = rig.mem.kill();
-    files.remove_file(Path::new("/data/a-0/producers")).unwrap();
-    let times = files
-        .open(Path::new("/data/a-0/append-times"), OpenMode::Write)
+    rig.mem
+        .remove_file(Path::new("/data/a-0/producers"))
         .unwrap();
-    times.set_len(0).unwrap();
-    times.write_all_at(b"0 7\n", 0).unwrap();
-    let mut rig = Rig::start_at(files, rig.settings.clone(), rig.now().wall_ms).unwrap();
+    rig.write_file("/data/a-0/append-times", b"0 7\n");
+    let mut rig = Rig::start_at(rig.mem.kill(), rig.settings.clone(), rig.now().wall_ms).unwrap();
     assert_eq!(send(&mut rig, 0, 0).unwrap().run.first_offset, 0);
 }
 
@@ -296,12 +266,8 @@ fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() 
     rig.create("leaky", 2, &[("record.version", "3")]);
     rig.broker.store().context().producers_max.set(50);
     let send = |rig: &mut Rig, target: &'static str, producer| {
-        let now = rig.now();
-        let sent =
-            rig.broker
-                .append_encoded(target_of(target), &batch_of(producer, 0, 0), true, now);
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        let offset = send_first(rig, target, producer);
+        rig.turn_and_tick();
         let kept: usize = rig
             .broker
             .store()
@@ -310,7 +276,7 @@ fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() 
             .map(|partition| partition.log.producer_count())
             .sum();
         assert!(kept <= 50);
-        sent.unwrap().run.first_offset
+        offset
     };
     send(&mut rig, "a/0", 0);
     for producer in 0..100 {
@@ -337,14 +303,10 @@ fn retention_waits_for_a_snapshot_whenever_its_write_fails() {
         let obstacle = Path::new("/data/a-0/00000000000000000000.producers.cleaned");
         rig.mem.create_dir(obstacle).unwrap();
         rig.fs.put_off(polls);
-        for _ in 0..30 {
-            rig.later(Duration::from_mins(10));
-        }
+        rig.later_in_steps(30, Duration::from_mins(10));
         assert_eq!(rig.offsets("a"), [(0, 0, 2)], "after {polls} polls");
         rig.mem.remove_dir(obstacle).unwrap();
-        for _ in 0..30 {
-            rig.later(Duration::from_mins(10));
-        }
+        rig.later_in_steps(30, Duration::from_mins(10));
         assert_eq!(rig.offsets("a"), [(0, 2, 2)], "after {polls} polls");
     }
 }
@@ -353,28 +315,19 @@ fn retention_waits_for_a_snapshot_whenever_its_write_fails() {
 fn recovery_loads_twice_the_limit_of_producers_and_the_newest_of_every_partition() {
     let mut rig = Rig::new(FsyncPolicy::Never);
     rig.create("leaky", 3, &[("record.version", "3")]);
-    let targets = ["leaky/0", "leaky/1", "leaky/2"].map(target_of);
+    let targets = ["leaky/0", "leaky/1", "leaky/2"];
     for (target, producer) in targets
         .iter()
         .flat_map(|target| (0..100).map(move |id| (*target, id)))
     {
-        rig.broker
-            .append_encoded(target, &batch_of(producer, 0, 0), true, rig.now())
-            .unwrap();
+        send_first(&mut rig, target, producer);
         rig.turn();
     }
     rig.broker.store().context().producers.set(0);
     rig.broker.store().context().producers_max.set(90);
     let now = rig.now();
     let kept = targets.map(|target| {
-        let (key, _) = rig.broker.store().logs().find_partition(target).unwrap();
-        let log = &mut rig
-            .broker
-            .store_mut()
-            .partitions_mut()
-            .get_mut(key)
-            .unwrap()
-            .log;
+        let log = rig.log(target);
         log.reopen(now.wall_ms).unwrap();
         assert!(
             log.active_producers()
@@ -396,11 +349,7 @@ fn wide_rig(partitions: u32) -> Rig {
 
 fn resend_to_all(rig: &mut Rig, partitions: u32) {
     for number in 0..partitions {
-        let (target, now) = (format!("a/{number}"), rig.now());
-        let sent = rig
-            .broker
-            .append_encoded(target_of(&target), &batch(0, 0), true, now);
-        assert_eq!(sent.unwrap().run.first_offset, 0);
+        assert_eq!(send_first(rig, &format!("a/{number}"), 7), 0);
     }
     rig.turn();
 }
@@ -427,12 +376,7 @@ fn a_failure_or_power_cut_during_shutdown_forgets_no_producer() {
     for from_then_on in [false, true] {
         for at in places() {
             let mut rig = wide_rig(8);
-            rig.fs.arm(Fault {
-                at,
-                from_then_on,
-                kind: FaultKind::Io,
-                reads: false,
-            });
+            rig.fs.arm(fault(at, FaultKind::Io, from_then_on));
             drop(rig.broker.close(&rig.clock));
             resend_to_all(&mut rig.crashed(), 8);
             if rig.fs.struck() == 0 {
@@ -444,14 +388,7 @@ fn a_failure_or_power_cut_during_shutdown_forgets_no_producer() {
 
 /// Offsets of the first batches of 3,000 producers, whose snapshot is twice as large as the initial `spare`.
 fn send_first_batches(rig: &mut Rig) -> Vec<i64> {
-    let now = rig.now();
-    let send = |producer| {
-        let bytes = batch_of(producer, 0, 0);
-        let sent = rig
-            .broker
-            .append_encoded(target_of("a/0"), &bytes, true, now);
-        sent.unwrap().run.first_offset
-    };
+    let send = |producer| send_first(rig, "a/0", producer);
     let offsets = (0..3000).map(send).collect();
     rig.turn();
     offsets
@@ -460,9 +397,8 @@ fn send_first_batches(rig: &mut Rig) -> Vec<i64> {
 #[test]
 fn retention_on_a_full_disk_forgets_no_producer_of_a_large_snapshot() {
     for stays_full in [false, true] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
         let configs = [("record.version", "3"), ("retention.ms", "60000")];
-        rig.create("a", 1, &configs);
+        let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &configs);
         let offsets = send_first_batches(&mut rig);
         let used = rig.mem.used_bytes();
         // Another program may take all the space that the broker frees.
@@ -485,8 +421,7 @@ fn retention_on_a_full_disk_forgets_no_producer_of_a_large_snapshot() {
 
 /// A power cut has kept the producer's first batch and lost its second.
 fn after_loss() -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[("record.version", "3")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("record.version", "3")]);
     send(&mut rig, 0, 0).unwrap();
     rig.sync();
     send(&mut rig, 0, 2).unwrap();

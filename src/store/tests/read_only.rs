@@ -1,29 +1,11 @@
 //! A data directory on a file system that can only be read.
 
 use super::*;
-use crate::fs::{Fs, OpenMode};
 
 /// A start where nothing can be written any more.
 fn start(mem: MemFs, settings: Settings) -> Result<Rig, String> {
-    let fs = FaultFs::new(mem.clone());
-    fs.arm(Fault {
-        at: 0,
-        from_then_on: true,
-        kind: FaultKind::ReadOnly,
-        reads: false,
-    });
-    let clock = ManualClock::new(Now {
-        wall_ms: 2_000_000,
-        mono: Duration::from_secs(100),
-    });
-    let broker = Broker::open(fs.disk(), settings.clone(), &clock, || Ok(()))?;
-    Ok(Rig {
-        mem,
-        fs,
-        clock,
-        settings,
-        broker,
-    })
+    let fs = faulty(mem, fault(0, FaultKind::ReadOnly, true));
+    Rig::start_on(fs, settings, 2_000_000)
 }
 
 /// A topic of two partitions with some segments each, a committed offset, and a topic whose deletion is not over.
@@ -41,13 +23,7 @@ fn filled(record_version: &str) -> (Rig, Vec<String>) {
         rig.put("a/0", value);
         rig.put("a/1", value);
     }
-    let commit = Request::Commit {
-        group: b"g",
-        target: target_of("a/0"),
-        offset: OffsetSpec::Offset(20),
-    };
-    assert!(matches!(rig.handle(ALICE, &commit), Handled::Commit(Ok(_))));
-    rig.turn();
+    rig.commit("g", "a/0", 20);
     rig.broker.store().data_dir().mark_deleted("gone").unwrap();
     (rig, values)
 }
@@ -65,7 +41,7 @@ fn everything_that_is_whole_is_served_and_nothing_is_taken() {
         if is_clean {
             rig.broker.close(&rig.clock).unwrap();
         } else {
-            let log = rig.mem.open(&log, OpenMode::Write).unwrap();
+            let log = rig.open(&log);
             log.write_all_at(b"torn", log.len().unwrap()).unwrap();
         }
         let mut rig = start(rig.mem.kill(), rig.settings.clone()).expect("it starts");
@@ -131,13 +107,8 @@ fn a_group_goes_on_where_it_was_and_its_commits_are_refused() {
     let (rig, values) = filled("2");
     let mut rig = start(rig.mem.kill(), rig.settings.clone()).unwrap();
     let consume = Request::Consume(crate::api::Consume {
-        group: b"g",
         topic: b"a",
-        from: crate::api::StartAt::Earliest,
-        ack: crate::api::AckMode::Manual,
-        max_inflight: 1000,
-        ack_wait: None,
-        handover_wait: None,
+        ..crate::groups::tests::consume::CONSUME
     });
     assert!(matches!(rig.handle(ALICE, &consume), Handled::Streaming(_)));
     let mut found = Vec::new();
@@ -175,8 +146,7 @@ fn a_group_goes_on_where_it_was_and_its_commits_are_refused() {
 
 #[test]
 fn partitions_without_a_file_or_a_directory_are_empty() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 3, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 3);
     rig.put("a/0", "x");
     let mem = rig.mem.kill();
     for partition in ["/data/a-1", "/data/a-2"] {
@@ -199,11 +169,8 @@ fn where_there_is_no_data_a_start_says_what_to_do() {
     empty.create_dir(Path::new("/data")).unwrap();
     for mem in [without_directory, empty] {
         let error = start(mem, settings(FsyncPolicy::Always)).expect_err("there is nothing");
-        assert!(
-            error.contains("/data") && error.contains("read-only"),
-            "{error}"
-        );
-        assert!(error.contains("choose another --data-dir"), "{error}");
+        assert_contains_all(&error, &["/data", "read-only"]);
+        assert_contains(&error, "choose another --data-dir");
     }
 }
 
@@ -218,13 +185,7 @@ fn a_disk_that_turns_read_only_during_a_start_is_served_whole() {
         if mem.exists(point).unwrap() {
             mem.remove_file(point).unwrap();
         }
-        let fs = FaultFs::new(mem.clone());
-        fs.arm(Fault {
-            at,
-            from_then_on: true,
-            kind: FaultKind::ReadOnly,
-            reads: false,
-        });
+        let fs = faulty(mem.clone(), fault(at, FaultKind::ReadOnly, true));
         let opened = Broker::open(fs.disk(), rig.settings.clone(), &rig.clock, || Ok(()));
         let Ok(broker) = opened else {
             // The very error that turned it read-only can end a start; the next one serves.
@@ -249,8 +210,7 @@ fn a_disk_that_turns_read_only_during_a_start_is_served_whole() {
 
 #[test]
 fn a_time_index_that_lags_behind_misleads_nobody() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("index.interval.bytes", "1")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &[("index.interval.bytes", "1")]);
     for n in 0..20 {
         rig.pass(Duration::from_millis(1));
         assert_eq!(rig.put("a", "x"), (0, n));
@@ -261,15 +221,8 @@ fn a_time_index_that_lags_behind_misleads_nobody() {
         let mem = rig.mem.kill();
         let times = mem.open(path, OpenMode::Write).unwrap();
         times.set_len(rows * 12).unwrap();
-        let rig = start(mem, rig.settings.clone()).unwrap();
-        let mut broker = rig.broker;
-        let log = &mut broker
-            .store_mut()
-            .partitions_mut()
-            .iter_mut()
-            .next()
-            .unwrap()
-            .log;
+        let mut rig = start(mem, rig.settings.clone()).unwrap();
+        let log = rig.log("a");
         for offset in 0..20 {
             let time = first_ms + offset;
             let found = log.offset_at_time(time).unwrap();

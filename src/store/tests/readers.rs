@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::api::{FetchPart, FetchSize, Piece, TimeSpec};
-use crate::fs::Fs;
 
 fn fetched(response: &Response) -> (u64, i64, i64, i64) {
     match response {
@@ -21,12 +20,15 @@ fn fetched(response: &Response) -> (u64, i64, i64, i64) {
     }
 }
 
+/// The partition and the offset that ALICE reads next.
+fn tail_position(rig: &mut Rig) -> Option<(u32, i64)> {
+    let at = rig.call(ALICE, |caller| caller.own_read().tail_position())?;
+    Some((at.number, at.offset))
+}
+
 fn rig_with(values: &[&str]) -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[]);
-    for value in values {
-        rig.put("a", value);
-    }
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 1);
+    rig.put_each("a", values);
     rig
 }
 
@@ -73,7 +75,7 @@ fn an_offset_out_of_range_is_refused_with_both_ends() {
     ] {
         let error = rig.error(&request);
         assert_eq!(error.code, ErrorCode::OffsetOutOfRange, "{request:?}");
-        assert!(error.message.contains("(0 to 2)"), "{error}");
+        assert_contains(&error.message, "(0 to 2)");
     }
     assert_eq!(rig.stat("errors_total"), 5);
 }
@@ -88,11 +90,7 @@ fn targets_that_are_none_are_refused_by_kind() {
         ("two", ErrorCode::AmbiguousPartition),
         ("a b", ErrorCode::InvalidTopic),
     ] {
-        assert_eq!(
-            rig.error(&read(target, OffsetSpec::Earliest, 0)).code,
-            code,
-            "{target}"
-        );
+        rig.expect_error(&read(target, OffsetSpec::Earliest, 0), code);
     }
     assert_eq!(rig.offsets("two"), [(0, 0, 0), (1, 0, 0)]);
     assert_eq!(rig.offsets("two/1"), [(1, 0, 0)]);
@@ -105,14 +103,15 @@ fn a_read_gives_at_most_max_records_and_the_fetch_limit_but_one() {
         ..settings(FsyncPolicy::Never)
     });
     rig.create("a", 1, &[]);
-    for value in [
-        "12345",
-        "12345",
-        "1",
-        "longer than all the others, longer than the limit of this READ",
-    ] {
-        rig.put("a", value);
-    }
+    rig.put_each(
+        "a",
+        &[
+            "12345",
+            "12345",
+            "1",
+            "longer than all the others, longer than the limit of this READ",
+        ],
+    );
     let read_from = |rig: &mut Rig, offset| {
         let response = rig.reply(&read("a", OffsetSpec::Offset(offset), 0));
         match &response {
@@ -150,21 +149,13 @@ fn a_read_gives_at_most_max_records_and_the_fetch_limit_but_one() {
 #[test]
 fn a_read_waits_for_a_record_or_its_time() {
     let mut rig = rig_with(&["x"]);
-    assert!(matches!(
-        rig.handle(ALICE, &read("a", OffsetSpec::Latest, 500)),
-        Handled::Parked
-    ));
-    assert!(matches!(
-        rig.handle(BOB, &read("a", OffsetSpec::Latest, 300)),
-        Handled::Parked
-    ));
+    rig.park(ALICE, &read("a", OffsetSpec::Latest, 500));
+    rig.park(BOB, &read("a", OffsetSpec::Latest, 300));
     let start = rig.now().mono;
     assert_eq!(rig.deadline(), Some(start + Duration::from_millis(300)));
     rig.pass(Duration::from_millis(300));
     assert_eq!(rig.ready(), [2]);
-    let Resumed::Reply(response) = rig.resume(BOB) else {
-        panic!("its time is over")
-    };
+    let response = rig.resumed_reply(BOB);
     assert!(matches!(
         &response,
         Response::Records {
@@ -184,10 +175,7 @@ fn a_read_waits_for_a_record_or_its_time() {
 fn a_fetch_waits_for_its_min_bytes() {
     let mut rig = rig_with(&["x"]);
     let entry = 36 + 1;
-    assert!(matches!(
-        rig.handle(ALICE, &fetch("a", 0, (1_000, 3 * entry), 500)),
-        Handled::Parked
-    ));
+    rig.park(ALICE, &fetch("a", 0, (1_000, 3 * entry), 500));
     rig.put("a", "y");
     assert_eq!(rig.ready(), [1]);
     assert!(
@@ -196,19 +184,12 @@ fn a_fetch_waits_for_its_min_bytes() {
     );
     rig.put("a", "z");
     assert_eq!(rig.ready(), [1]);
-    let Resumed::Reply(response) = rig.resume(ALICE) else {
-        panic!("enough is there")
-    };
+    let response = rig.resumed_reply(ALICE);
     assert_eq!(fetched(&response), (3 * entry, 0, 3, 3));
-    assert!(matches!(
-        rig.handle(ALICE, &fetch("a", 0, (1_000, 4 * entry), 500)),
-        Handled::Parked
-    ));
+    rig.park(ALICE, &fetch("a", 0, (1_000, 4 * entry), 500));
     rig.pass(Duration::from_millis(500));
     assert_eq!(rig.ready(), [1]);
-    let Resumed::Reply(response) = rig.resume(ALICE) else {
-        panic!("its time is over")
-    };
+    let response = rig.resumed_reply(ALICE);
     assert_eq!(fetched(&response), (3 * entry, 0, 3, 3), "what there is");
     let Handled::Reply(response) = rig.handle(ALICE, &fetch("a", 0, (entry, 9 * entry), 500))
     else {
@@ -224,21 +205,15 @@ fn a_fetch_waits_for_its_min_bytes() {
 
 #[test]
 fn min_bytes_count_over_segments() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[("segment.bytes", "14")]);
-    for value in ["x", "y", "z"] {
-        rig.put("a", value);
-    }
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("segment.bytes", "14")]);
+    rig.put_each("a", &["x", "y", "z"]);
     let entry = 36 + 1;
     let Handled::Reply(response) = rig.handle(ALICE, &fetch("a", 0, (1_000, 3 * entry), 500))
     else {
         panic!("three segments hold enough together")
     };
     assert_eq!(fetched(&response), (entry, 0, 1, 3));
-    assert!(matches!(
-        rig.handle(ALICE, &fetch("a", 0, (1_000, 3 * entry + 1), 500)),
-        Handled::Parked
-    ));
+    rig.park(ALICE, &fetch("a", 0, (1_000, 3 * entry + 1), 500));
 }
 
 #[test]
@@ -250,17 +225,12 @@ fn a_tail_gives_what_is_there_then_what_comes() {
         panic!("it begins at 0")
     };
     assert_eq!(rig.ready(), [1]);
-    assert_eq!(
-        rig.broker
-            .tail_position(ALICE)
-            .map(|(_, number, offset)| (number, offset)),
-        Some((0, 0))
-    );
+    assert_eq!(tail_position(&mut rig), Some((0, 0)));
     assert_eq!(
         event_values(&rig.resume(ALICE)),
         (0, vec!["x".into(), "y".into()])
     );
-    assert_eq!(rig.broker.tail_position(ALICE), None);
+    assert_eq!(tail_position(&mut rig), None);
     assert!(matches!(rig.resume(ALICE), Resumed::Waiting));
     assert_eq!(rig.ready(), [] as [u64; 0]);
     rig.put("a", "z");
@@ -278,8 +248,7 @@ fn a_tail_gives_what_is_there_then_what_comes() {
 
 #[test]
 fn a_tail_of_all_partitions_and_a_shared_encoding() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 3, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 3);
     rig.put("a/2", "old");
     let all = Request::Tail(TailFrom::All(b"a", OffsetSpec::Latest));
     assert!(matches!(
@@ -290,9 +259,8 @@ fn a_tail_of_all_partitions_and_a_shared_encoding() {
     rig.append("a/2", None, "y").unwrap();
     rig.turn();
     assert_eq!(rig.next(), Some(ALICE));
-    let (_, number, offset) = rig.broker.tail_position(ALICE).unwrap();
-    assert_eq!((number, offset), (0, 0));
-    rig.broker.skip_tail(ALICE, 0, 1, 1);
+    assert_eq!(tail_position(&mut rig), Some((0, 0)));
+    rig.broker.store_mut().skip_tail(ALICE, 0, 1, 1);
     assert_eq!(rig.stat("records_out_total"), 1, "what was shared counts");
     assert!(matches!(rig.resume(ALICE), Resumed::Waiting));
     assert_eq!(rig.next(), Some(ALICE), "for the other partition");
@@ -326,14 +294,8 @@ fn waiting_readers_of_a_deleted_topic_are_told() {
     rig.create("b", 2, &[]);
     let all = Request::Tail(TailFrom::All(b"b", OffsetSpec::Latest));
     rig.handle(ALICE, &all);
-    assert!(matches!(
-        rig.handle(BOB, &read("b/0", OffsetSpec::Latest, 500)),
-        Handled::Parked
-    ));
-    assert!(matches!(
-        rig.handle(CAROL, &fetch("a", 1, (10, 1), 500)),
-        Handled::Parked
-    ));
+    rig.park(BOB, &read("b/0", OffsetSpec::Latest, 500));
+    rig.park(CAROL, &fetch("a", 1, (10, 1), 500));
     assert!(matches!(
         rig.handle(ConnectionId(9), &Request::Delete(b"b")),
         Handled::Reply(Response::Done)
@@ -378,7 +340,7 @@ fn damage_is_named_and_stepped_over() {
     rig.sync();
     let entry = 36 + 1;
     let path = Path::new("/data/a-0/00000000000000000000.log");
-    let file = rig.mem.open(path, crate::fs::OpenMode::Write).unwrap();
+    let file = rig.open(path);
     file.write_all_at(b"?", 2 * entry - 1).unwrap();
     let error = rig.error(&read("a", OffsetSpec::Offset(1), 0));
     assert_eq!(error.code, ErrorCode::Corrupt);
@@ -428,8 +390,7 @@ fn ten_thousand_tails_are_named_in_slices_and_only_when_their_partition_moves() 
 
 #[test]
 fn what_is_before_a_segment_that_cannot_be_read_is_given_and_then_the_reason() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("segment.bytes", "200")]);
+    let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &[("segment.bytes", "200")]);
     for n in 0..12 {
         rig.put("a", &format!("{n:050}"));
     }
@@ -440,10 +401,7 @@ fn what_is_before_a_segment_that_cannot_be_read_is_given_and_then_the_reason() {
     rig.mem.remove_file(&path).unwrap();
     let mut next = 0;
     while next < bad {
-        let response = rig.reply(&read("a", OffsetSpec::Offset(next), 0));
-        let Response::Records { records, .. } = &response else {
-            panic!("{response:?} from {next}, with records up to {bad}");
-        };
+        let records = rig.read_records("a", OffsetSpec::Offset(next));
         assert_eq!(records.iter().next().map(|r| r.offset), Some(next));
         next = records.iter().last().unwrap().offset + 1;
     }

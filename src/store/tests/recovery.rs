@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::format::batch::{BatchHead, set_create_time, set_first_time};
-use crate::fs::{Fs, OpenMode, read_file};
+use crate::fs::read_file;
 
 fn restart(mut rig: Rig, meanwhile: impl FnOnce(&MemFs)) -> Rig {
     rig.broker.close(&rig.clock).unwrap();
@@ -21,60 +21,38 @@ fn edit(mem: &MemFs, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
 
 #[test]
 fn an_unreadable_partition_is_offline_alone_and_loses_nothing() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 2);
     rig.put("a/0", "x");
-    let (group, target) = (b"g", target_of("a/0"));
-    let offset = OffsetSpec::Offset(1);
-    drop(rig.handle(
-        ALICE,
-        &Request::Commit {
-            group,
-            target,
-            offset,
-        },
-    ));
-    rig.turn();
-    let log = Path::new("/data/a-0/00000000000000000000.log");
-    let saved = Path::new("/data/a-0/saved");
+
+    rig.commit("g", "a/0", 1);
+
     let mut rig = restart(rig, |mem| {
-        mem.rename(log, saved).unwrap();
-        mem.create_dir(log).unwrap();
+        hide_log(mem);
         mem.remove_file(Path::new("/data/recovery-point")).unwrap();
     });
     for error in [
         rig.append("a/0", None, "y").unwrap_err(),
         rig.error(&read("a/0", OffsetSpec::Offset(1), 0)),
     ] {
-        assert_eq!(error.code, ErrorCode::Storage);
-        assert!(error.message.contains(".log is a directory"), "{error}");
+        assert_error(&error, ErrorCode::Storage, ".log is a directory");
     }
     assert_eq!(rig.put("a", "y"), (1, 0));
     assert_eq!(rig.values("a/1"), ["y"]);
-    let mut rig = restart(rig, |mem| {
-        mem.remove_dir(log).unwrap();
-        mem.rename(saved, log).unwrap();
-    });
+    let mut rig = restart(rig, restore_log);
     assert_eq!(rig.values("a/0"), ["x"]);
-    let Response::Committed(rows) = rig.reply(&Request::Committed { group, target }) else {
-        panic!("the group exists");
-    };
-    assert_eq!(rows[0].committed, Some(1));
+    assert_eq!(rig.committed("a/0"), Some(1));
 }
 
 #[test]
 fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
     for segment_bytes in ["1024", "1048576"] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
         let configs = [
             ("record.version", "3"),
             ("index.interval.bytes", "100"),
             ("segment.bytes", segment_bytes),
         ];
-        rig.create("a", 1, &configs);
-        for _ in 0..9 {
-            rig.put("a", &"x".repeat(100));
-        }
+        let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &configs);
+        rig.put_many("a", 9, &"x".repeat(100));
         let later = rig.now().wall_ms + 500;
         let mut rig = restart(rig, |mem| {
             edit(mem, "/data/broker.properties", |text| {
@@ -86,14 +64,7 @@ fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
                 set_create_time(&mut log[2 * len..3 * len], -1);
             });
         });
-        let log = &mut rig
-            .broker
-            .store_mut()
-            .partitions_mut()
-            .iter_mut()
-            .next()
-            .unwrap()
-            .log;
+        let log = rig.log("a");
         assert_eq!(log.largest_of_all().unwrap(), Some(later));
         assert_eq!(log.offset_at_time(later).unwrap(), Some((2, later)));
         let properties = read_file(&rig.mem.disk(), Path::new("/data/broker.properties"), 1000);
@@ -105,13 +76,10 @@ fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
 fn sync_fails_while_a_log_that_may_be_unsynced_is_offline() {
     // With one partition, the whole topic is not served.
     for partitions in [1, 2] {
-        let mut rig = Rig::new(FsyncPolicy::Never);
-        rig.create("a", partitions, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", partitions);
         rig.put("a/0", "x");
         let mem = rig.mem.kill();
-        let log = Path::new("/data/a-0/00000000000000000000.log");
-        mem.rename(log, Path::new("/data/a-0/saved")).unwrap();
-        mem.create_dir(log).unwrap();
+        hide_log(&mem);
         let mut rig = Rig::start(mem, rig.settings.clone()).unwrap();
         assert!(matches!(rig.sync(), Response::Error(_)), "{partitions}");
     }
@@ -121,16 +89,13 @@ fn sync_fails_while_a_log_that_may_be_unsynced_is_offline() {
 fn shutdown_is_not_clean_while_a_log_is_offline_since_a_crash() {
     use FsyncPolicy::{Always, Never};
     for (fsync, is_crash) in [(Never, true), (Always, true), (Never, false)] {
-        let mut rig = Rig::new(fsync);
-        rig.create("a", 2, &[]);
+        let mut rig = Rig::with_topic(fsync, "a", 2);
         rig.put("a/0", "x");
         if !is_crash {
             rig.broker.close(&rig.clock).unwrap();
         }
         let mem = rig.mem.kill();
-        let log = Path::new("/data/a-0/00000000000000000000.log");
-        mem.rename(log, Path::new("/data/a-0/saved")).unwrap();
-        mem.create_dir(log).unwrap();
+        hide_log(&mem);
         let mut rig = Rig::start(mem, rig.settings.clone()).unwrap();
         let closed = rig.broker.close(&rig.clock);
         assert_eq!(closed.is_err(), fsync == Never && is_crash, "{closed:?}");
@@ -144,19 +109,10 @@ fn a_sealed_time_index_that_lacks_any_entry_is_rebuilt() {
     const INDEX: &str = "/data/a-0/00000000000000000000.timeindex";
     let timestamps = [10, 1, 20, 1, 30, 1, 40, 1, 1, 1, 1];
     for missing in 0..4 {
-        let mut rig = Rig::new(FsyncPolicy::Always);
         let configs = [("index.interval.bytes", "1"), ("segment.bytes", "380")];
-        rig.create("a", 1, &configs);
+        let mut rig = Rig::with_configs(FsyncPolicy::Always, "a", &configs);
         for timestamp in timestamps {
-            let payload = Payload::Record {
-                timestamp: Some(timestamp),
-                key: None,
-                value: Some(b"x"),
-                headers: &[],
-            };
-            let now = rig.now();
-            rig.broker.append(target_of("a"), &payload, now).unwrap();
-            rig.turn();
+            rig.put_at("a", timestamp, b"x");
         }
         assert_eq!(rig.segments("a"), [0, 10]);
         let mut rig = restart(rig, |mem| {
@@ -164,14 +120,7 @@ fn a_sealed_time_index_that_lacks_any_entry_is_rebuilt() {
                 rows.drain(missing * 12..missing * 12 + 12);
             });
         });
-        let log = &mut rig
-            .broker
-            .store_mut()
-            .partitions_mut()
-            .iter_mut()
-            .next()
-            .unwrap()
-            .log;
+        let log = rig.log("a");
         let (offset, timestamp) = (i64::try_from(2 * missing).unwrap(), timestamps[2 * missing]);
         assert_eq!(
             log.offset_at_time(timestamp).unwrap(),
@@ -187,7 +136,19 @@ fn a_sealed_time_index_that_lacks_any_entry_is_rebuilt() {
 }
 
 const FIRST_LOG: &str = "/data/a-0/00000000000000000000.log";
+const SAVED_LOG: &str = "/data/a-0/saved";
 const RECOVERY_POINT: &str = "/data/recovery-point";
+
+/// Puts a directory in place of the first log of `a/0`, so that a start leaves it offline.
+pub(super) fn hide_log(mem: &MemFs) {
+    mem.rename(FIRST_LOG.as_ref(), SAVED_LOG.as_ref()).unwrap();
+    mem.create_dir(FIRST_LOG.as_ref()).unwrap();
+}
+
+pub(super) fn restore_log(mem: &MemFs) {
+    mem.remove_dir(FIRST_LOG.as_ref()).unwrap();
+    mem.rename(SAVED_LOG.as_ref(), FIRST_LOG.as_ref()).unwrap();
+}
 
 /// Topic `a` with six records of 1,000 bytes in partition 0.
 fn filled(fsync: FsyncPolicy, partitions: u32, configs: &[(&str, &str)]) -> Rig {
@@ -205,33 +166,19 @@ fn zero_sector(mem: &MemFs) {
     edit(mem, FIRST_LOG, |log| log[1536..2048].fill(0));
 }
 
-fn first_log(rig: &mut Rig) -> &mut crate::storage::Log {
-    &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .iter_mut()
-        .next()
-        .unwrap()
-        .log
-}
-
 #[test]
 fn a_recovery_point_that_is_lost_while_its_log_is_offline_stays_unknown() {
     // With one partition, the whole topic is not served.
     for partitions in [1, 2] {
-        let (log, saved) = (Path::new(FIRST_LOG), Path::new("/data/a-0/saved"));
         let rig = restart(filled(FsyncPolicy::Always, partitions, &[]), |mem| {
             zero_sector(mem);
-            mem.rename(log, saved).unwrap();
-            mem.create_dir(log).unwrap();
+            hide_log(mem);
             mem.remove_file(Path::new(RECOVERY_POINT)).unwrap();
         });
-        rig.mem.remove_dir(log).unwrap();
-        rig.mem.rename(saved, log).unwrap();
+        restore_log(&rig.mem);
         let mut rig = rig.killed();
-        assert_eq!(first_log(&mut rig).log_end_offset(), 6, "{partitions}");
-        assert!(first_log(&mut rig).is_damaged());
+        assert_eq!(rig.log("a/0").log_end_offset(), 6, "{partitions}");
+        assert!(rig.log("a/0").is_damaged());
         let points = read_file(&rig.mem.disk(), Path::new(RECOVERY_POINT), 99).unwrap();
         assert!(points.starts_with(b"a 0 6\n"));
     }
@@ -247,7 +194,7 @@ fn a_crash_during_startup_does_not_hide_that_the_recovery_points_were_lost() {
     let dir = crate::storage::data_dir::DataDir::lock(mem.disk(), Path::new("/data")).unwrap();
     dir.checkpoints().write_recovery_point().unwrap();
     rig = Rig::start(mem.kill(), rig.settings.clone()).unwrap();
-    assert_eq!(first_log(&mut rig).log_end_offset(), 6);
+    assert_eq!(rig.log("a/0").log_end_offset(), 6);
 }
 
 #[test]
@@ -260,7 +207,7 @@ fn only_a_weak_policy_explains_a_loss_in_a_sealed_segment() {
             edit(&rig.mem, RECOVERY_POINT, |text| *text = b"a 0 0\n".to_vec());
             let mut rig = rig.killed();
             let is_always = fsync == FsyncPolicy::Always;
-            assert_eq!(first_log(&mut rig).is_damaged(), is_always, "{is_hole}");
+            assert_eq!(rig.log("a/0").is_damaged(), is_always, "{is_hole}");
             let kept = read_file(&rig.mem.disk(), Path::new(FIRST_LOG), 1 << 20).unwrap();
             assert_eq!(kept.len() > 4000, is_always && is_hole, "{fsync:?}");
         }
@@ -281,10 +228,9 @@ fn a_loss_that_an_older_release_marked_with_a_torn_file_stays_a_loss() {
             }
         });
         for _ in 0..2 {
-            assert_eq!(first_log(&mut rig).is_damaged(), is_lost, "{format}");
+            assert_eq!(rig.log("a/0").is_damaged(), is_lost, "{format}");
             if is_lost {
-                let error = rig.error(&read("a/0", OffsetSpec::Offset(3), 0));
-                assert_eq!(error.code, ErrorCode::Corrupt);
+                rig.expect_error(&read("a/0", OffsetSpec::Offset(3), 0), ErrorCode::Corrupt);
             }
             rig = rig.restarted();
         }

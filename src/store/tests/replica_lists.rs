@@ -44,10 +44,10 @@ fn lists_are_accepted_up_to_the_total_limit_and_removed_ones_make_room() {
     ));
     assert!(alters(&mut rig, "t0", &[(FOLLOWER, &list(LIST_BYTES))]));
     let error = rig.error(&create("new", Some(1), &[(LEADER, "*")]));
-    assert_eq!(error.code, ErrorCode::InvalidConfig);
-    assert!(
-        error.message.contains("16 MiB for lists of throttled"),
-        "{error}"
+    assert_error(
+        &error,
+        ErrorCode::InvalidConfig,
+        "16 MiB for lists of throttled",
     );
     rig.create("new", 1, &[]);
     assert!(alters(&mut rig, "t1", &[(LEADER, "default")]));
@@ -61,8 +61,7 @@ fn lists_are_accepted_up_to_the_total_limit_and_removed_ones_make_room() {
 fn the_lists_of_a_topic_count_while_it_is_being_created() {
     let mut rig = nearly_full();
     let list = list(LIST_BYTES);
-    let outcome = rig.handle(BOB, &create("wide", Some(100), &[(LEADER, &list)]));
-    assert!(matches!(outcome, Handled::Parked));
+    rig.park(BOB, &create("wide", Some(100), &[(LEADER, &list)]));
     assert!(!alters(&mut rig, "t0", &[(FOLLOWER, "*")]));
 }
 

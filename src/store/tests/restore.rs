@@ -2,22 +2,13 @@
 
 use super::retention::{rig, second};
 use super::*;
-use crate::fs::{Fs, OpenMode};
 use crate::groups::tests::consume::commit_at;
 
 const HOUR: Duration = Duration::from_hours(1);
 
 /// A first start on a copy, so many hours from now.
 fn restored(rig: &Rig, hours: i64) -> Rig {
-    let copy = rig.mem.kill();
-    copy.open(Path::new("/data/backup-copy"), OpenMode::CreateNew)
-        .unwrap();
-    Rig::start_at(
-        copy,
-        rig.settings.clone(),
-        rig.now().wall_ms + hours * 3_600_000,
-    )
-    .unwrap()
+    rig.restored(rig.settings.clone(), rig.now().wall_ms + hours * 3_600_000)
 }
 
 #[test]
@@ -65,8 +56,7 @@ fn schema_ids_continue_above_imported_ones_even_if_the_file_is_damaged() {
     let (rig, expected) = (restored(&rig, 0), 500_100_000..510_100_000);
     assert!(expected.contains(&floor(&rig)));
     assert_eq!(floor(&rig.crashed()), floor(&rig));
-    let file = rig.mem.open(Path::new("/data/restored"), OpenMode::Write);
-    file.unwrap().set_len(20).unwrap();
+    rig.open("/data/restored").set_len(20).unwrap();
     assert!(expected.contains(&floor(&rig.killed())));
 }
 
@@ -96,10 +86,7 @@ fn restarted(rig: &Rig) -> Rig {
 }
 
 fn settings_warning(rig: &Rig) -> String {
-    rig.broker
-        .store()
-        .restored_settings_warning(rig.now())
-        .unwrap_or_default()
+    rig.warning("restored_settings").unwrap_or_default()
 }
 
 #[test]
@@ -120,10 +107,7 @@ fn a_forgotten_setting_keeps_protecting_across_restarts_and_restores_until_it_is
             rig.later(HOUR * 1000);
             assert_eq!(rig.values("t"), ["x"], "{name}");
             let warning = settings_warning(&rig);
-            assert!(
-                warning.contains(&format!("{name}={original}` stays")),
-                "{warning}"
-            );
+            assert_contains(&warning, &format!("{name}={original}` stays"));
         }
         configure(&mut rig, name, Some(original));
         assert_eq!(settings_warning(&restarted(&rig)), "");
@@ -166,10 +150,7 @@ fn a_stricter_setting_applies_a_day_after_the_restore() {
 fn damaged_stored_settings_stop_only_a_restored_broker() {
     let original = rig(&[]);
     for (rig, starts) in [(&restored(&original, 0), false), (&original, true)] {
-        let file = rig
-            .mem
-            .open(Path::new("/data/startup-settings"), OpenMode::Write);
-        file.unwrap().set_len(20).unwrap();
+        rig.open("/data/startup-settings").set_len(20).unwrap();
         assert_eq!(
             Rig::start(rig.mem.kill(), rig.settings.clone()).is_ok(),
             starts
@@ -181,11 +162,9 @@ fn damaged_stored_settings_stop_only_a_restored_broker() {
 fn a_first_copy_that_is_still_uploading_is_reported() {
     let rig = rig(&[]);
     let text = format!(r#"{{"due_ms":{}}}"#, rig.now().wall_ms + 1000);
-    let path = Path::new("/data/last-backup-continuous");
-    let file = rig.mem.open(path, OpenMode::CreateNew).unwrap();
-    file.write_all_at(text.as_bytes(), 0).unwrap();
+    rig.write_file("/data/last-backup-continuous", text.as_bytes());
     let warning = rig.broker.store().logs().backup_warning(rig.now()).unwrap();
-    assert!(warning.contains("first copy is not complete"), "{warning}");
+    assert_contains(&warning, "first copy is not complete");
 }
 
 #[test]
@@ -201,8 +180,7 @@ fn a_continuous_backup_hides_no_failed_copy_and_can_be_overdue() {
         ),
         ("/data/last-backup-continuous", &continuous),
     ] {
-        let file = rig.mem.open(Path::new(path), OpenMode::CreateNew).unwrap();
-        file.write_all_at(text.as_bytes(), 0).unwrap();
+        rig.write_file(path, text.as_bytes());
     }
     assert_eq!(rig.stat("last_backup_ms"), 7);
     assert!(warning(&rig).unwrap().starts_with("it failed. If you"));
@@ -220,9 +198,7 @@ fn each_continuous_backup_holds_back_compaction_until_it_is_overdue() {
     };
     let locations = [("a", result("nas", 5, 1000)), ("b", result("usb", 7, 9000))];
     let text = serde_json::json!({"locations": serde_json::Value::from_iter(locations)});
-    let path = Path::new("/data/last-backup-continuous");
-    let file = rig.mem.open(path, OpenMode::CreateNew).unwrap();
-    file.write_all_at(text.to_string().as_bytes(), 0).unwrap();
+    rig.write_file("/data/last-backup-continuous", text.to_string().as_bytes());
     assert_eq!(
         rig.broker.store().logs().running_backup_ms(rig.now()),
         Some(5)
@@ -243,8 +219,6 @@ fn a_built_in_expiry_is_inherited_under_a_name_that_older_releases_ignore() {
     configure(&mut original, NAME, Some("60"));
     let rig = restored(&original, 0);
     assert!(settings_warning(&rig).contains(&format!("{NAME}=default`")));
-    let path = Path::new("/data/startup-settings");
-    let stored = crate::fs::read_file(&rig.mem.disk(), path, 1 << 20).unwrap();
-    let stored = String::from_utf8(stored).unwrap();
+    let stored = rig.text("/data/startup-settings");
     assert!(!stored.contains(&format!("\"{NAME}\",-2")), "{stored}");
 }

@@ -1,7 +1,6 @@
 //! Retention through the broker's own requests: each rule, the order, the files, the readers in the middle.
 
 use super::*;
-use crate::fs::{Fs, OpenMode};
 use crate::store::SLICE_BYTES;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -13,31 +12,25 @@ pub(super) fn rig(configs: &[(&str, &str)]) -> Rig {
         ("log.retention.check.interval.ms", "1000"),
         ("message.timestamp.after.max.ms", "9223372036854775807"),
     ];
-    let configs = always.iter().chain(configs);
-    Rig::with(Settings {
-        configs: configs
-            .map(|(name, value)| ((*name).into(), (*value).into()))
-            .collect(),
-        ..settings(FsyncPolicy::Always)
-    })
+    let configs = [&always, configs].concat();
+    Rig::with_defaults(FsyncPolicy::Always, &configs)
+}
+
+/// As [`rig`], with a topic `a` that has so many records.
+pub(super) fn filled(configs: &[(&str, &str)], records: usize) -> Rig {
+    let mut rig = rig(configs);
+    rig.create("a", 1, &[]);
+    rig.put_numbers("a", records);
+    rig
 }
 
 pub(super) fn second() -> Duration {
     Duration::from_secs(1)
 }
 
-/// So many records, one in each segment.
-fn fill(rig: &mut Rig, target: &str, count: usize) {
-    for n in 0..count {
-        rig.put(target, &format!("{n}"));
-    }
-}
-
 #[test]
 fn a_small_idle_topic_expires_whole_and_its_offsets_go_on() {
-    let mut rig = rig(&[("retention.ms", "3600000"), ("segment.ms", "600000")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 3);
+    let mut rig = filled(&[("retention.ms", "3600000"), ("segment.ms", "600000")], 3);
     rig.later(HOUR / 2);
     assert_eq!(rig.values("a").len(), 3, "it only rolled");
     assert_eq!(rig.segments("a"), [0, 3]);
@@ -52,9 +45,7 @@ fn a_small_idle_topic_expires_whole_and_its_offsets_go_on() {
 
 #[test]
 fn an_active_segment_that_is_due_by_time_goes_without_an_idle_roll() {
-    let mut rig = rig(&[("retention.ms", "1000")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 3);
+    let mut rig = filled(&[("retention.ms", "1000")], 3);
     rig.later(second());
     assert_eq!(
         rig.offsets("a"),
@@ -68,18 +59,9 @@ fn an_active_segment_that_is_due_by_time_goes_without_an_idle_roll() {
 
 #[test]
 fn a_record_from_the_future_pins_nothing() {
-    let mut rig = rig(&[("retention.ms", "1000"), ("segment.bytes", "14")]);
-    rig.create("a", 1, &[]);
-    let now = rig.now();
-    let payload = Payload::Record {
-        timestamp: Some(i64::MAX),
-        key: None,
-        value: Some(b"from the future"),
-        headers: &[],
-    };
-    rig.broker.append(target_of("a"), &payload, now).unwrap();
-    rig.turn();
-    fill(&mut rig, "a", 2);
+    let mut rig = filled(&[("retention.ms", "1000"), ("segment.bytes", "14")], 0);
+    rig.put_at("a", i64::MAX, b"from the future");
+    rig.put_numbers("a", 2);
     let mut rig = rig.restarted();
     rig.later(second() * 2);
     assert_eq!(rig.offsets("a"), [(0, 3, 3)]);
@@ -99,14 +81,7 @@ fn a_record_from_the_future_goes_by_its_append_however_often_the_broker_is_kille
         rig.create("a", 1, &[]);
         let now = rig.now();
         for _ in 0..3 {
-            let payload = Payload::Record {
-                timestamp: Some(i64::MAX),
-                key: None,
-                value: Some(b"from the future"),
-                headers: &[],
-            };
-            rig.broker.append(target_of("a"), &payload, now).unwrap();
-            rig.turn();
+            rig.put_at("a", i64::MAX, b"from the future");
         }
         for seconds in 1..4 {
             // No life is as long as the records may live.
@@ -120,18 +95,11 @@ fn a_record_from_the_future_goes_by_its_append_however_often_the_broker_is_kille
 
 #[test]
 fn size_keeps_at_least_its_limit() {
-    let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "-1")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 5);
-    let Response::Segments(lines) = rig.reply(&Request::Segments(target_of("a"))) else {
-        panic!("segments are listed")
-    };
+    let mut rig = filled(&[("segment.bytes", "14"), ("retention.ms", "-1")], 5);
+    let lines = rig.segment_infos("a");
     let each = lines[0].bytes;
     let limit = (3 * each).to_string();
-    assert!(matches!(
-        rig.alter("a", &[("retention.bytes", &limit)]),
-        Response::Done
-    ));
+    rig.set_config("a", ("retention.bytes", &limit));
     rig.settle();
     assert_eq!(rig.segments("a"), [2, 3, 4], "equal is not over");
     let limit = (3 * each - 1).to_string();
@@ -147,9 +115,7 @@ fn size_keeps_at_least_its_limit() {
 
 #[test]
 fn the_first_pass_waits_and_an_idle_broker_sleeps_between_two() {
-    let mut rig = rig(&[("segment.bytes", "14"), ("retention.bytes", "0")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 3);
+    let mut rig = filled(&[("segment.bytes", "14"), ("retention.bytes", "0")], 3);
     rig.later(Duration::from_millis(999));
     assert_eq!(rig.segments("a").len(), 3);
     rig.later(Duration::from_millis(1));
@@ -165,18 +131,12 @@ fn the_first_pass_waits_and_an_idle_broker_sleeps_between_two() {
 
 #[test]
 fn a_trim_makes_no_other_record_go_sooner() {
-    let mut rig = rig(&[("retention.ms", "600000"), ("segment.bytes", "100000")]);
-    rig.create("a", 1, &[]);
-    let now = rig.now();
+    let mut rig = filled(
+        &[("retention.ms", "600000"), ("segment.bytes", "100000")],
+        0,
+    );
     for value in [b"trimmed", b"is kept"] {
-        let payload = Payload::Record {
-            timestamp: Some(1337),
-            key: None,
-            value: Some(value),
-            headers: &[],
-        };
-        rig.broker.append(target_of("a"), &payload, now).unwrap();
-        rig.turn();
+        rig.put_at("a", 1337, value);
     }
     assert!(matches!(rig.trim("a", 1), Response::Trimmed { .. }));
     rig.settle();
@@ -189,16 +149,16 @@ fn a_trim_makes_no_other_record_go_sooner() {
 fn trim_moves_the_start_at_once_and_the_files_go_soon() {
     let mut rig = rig(&[("segment.bytes", "14"), ("file.delete.delay.ms", "5000")]);
     rig.create("a", 2, &[]);
-    fill(&mut rig, "a/0", 4);
+    rig.put_numbers("a/0", 4);
     let trimmed = |response| match response {
         Response::Trimmed { earliest, latest } => (earliest, latest),
         other => panic!("{other:?}"),
     };
     assert_eq!(trimmed(rig.trim("a/0", 2)), (2, 4));
     assert_eq!(rig.values("a/0"), ["2", "3"]);
-    assert_eq!(
-        rig.error(&read("a/0", OffsetSpec::Offset(1), 0)).code,
-        ErrorCode::OffsetOutOfRange
+    rig.expect_error(
+        &read("a/0", OffsetSpec::Offset(1), 0),
+        ErrorCode::OffsetOutOfRange,
     );
     assert_eq!(trimmed(rig.trim("a/0", 1)), (2, 4), "never back");
     rig.settle();
@@ -219,7 +179,7 @@ fn trim_moves_the_start_at_once_and_the_files_go_soon() {
         ("b", ErrorCode::UnknownTopic),
         ("__transaction_state", ErrorCode::InvalidTopic),
     ] {
-        assert_eq!(rig.error(&Request::Trim(target_of(target), 0)).code, code);
+        rig.expect_error(&Request::Trim(target_of(target), 0), code);
     }
     let mut after = rig.crashed();
     assert_eq!(after.offsets("a/0"), [(0, 4, 4)], "it is durable");
@@ -228,16 +188,11 @@ fn trim_moves_the_start_at_once_and_the_files_go_soon() {
 
 #[test]
 fn who_is_overtaken_is_told_and_who_stands_at_the_end_is_not() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 3);
+    let mut rig = filled(&[], 3);
     rig.handle(BOB, &tail("a", OffsetSpec::Offset(1)));
     rig.handle(CAROL, &tail("a", OffsetSpec::Latest));
     let waiting = ConnectionId(9);
-    assert!(matches!(
-        rig.handle(waiting, &fetch("a", 0, (1_000_000, 100_000), 60_000)),
-        Handled::Parked
-    ));
+    rig.park(waiting, &fetch("a", 0, (1_000_000, 100_000), 60_000));
     rig.ready();
     rig.trim("a", 3);
     for connection in rig.ready() {
@@ -258,11 +213,10 @@ fn who_is_overtaken_is_told_and_who_stands_at_the_end_is_not() {
 #[test]
 fn a_trim_that_fails_moves_nothing_now_or_later() {
     for at in 0.. {
-        let mut rig = rig(&[]);
-        rig.create("a", 1, &[]);
+        let mut rig = filled(&[], 0);
         rig.create("b", 1, &[]);
-        fill(&mut rig, "a", 3);
-        fill(&mut rig, "b", 3);
+        rig.put_numbers("a", 3);
+        rig.put_numbers("b", 3);
         rig.fail_at(at, FaultKind::Io);
         let response = rig.trim("a", 2);
         rig.fs.disarm();
@@ -302,8 +256,7 @@ fn the_total_limit_deletes_only_from_topics_whose_policy_has_delete() {
 fn retention_pauses_for_a_backup_until_it_ends_or_takes_too_long_or_the_disk_is_full() {
     let ends = Path::new("/data/backup-ends");
     for reason in ["released", "too long", "disk full"] {
-        let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "1000")]);
-        rig.create("a", 1, &[]);
+        let mut rig = filled(&[("segment.bytes", "14"), ("retention.ms", "1000")], 0);
         rig.put("a", "x");
         let mut lock = Some(rig.mem.lock(Path::new("/data/topics")).unwrap());
         rig.later(second() * 100);
@@ -337,10 +290,7 @@ fn the_oldest_segments_of_all_topics_go_over_the_total() {
             rig.pass(Duration::from_millis(1));
         }
     }
-    let each = match rig.reply(&Request::Segments(target_of("a"))) {
-        Response::Segments(lines) => lines[0].bytes,
-        other => panic!("{other:?}"),
-    };
+    let each = rig.segment_infos("a")[0].bytes;
     rig.broker.store_mut().settings_mut().retention_total_bytes = 5 * each;
     rig.later(second());
     assert_eq!(rig.segments("a"), [2, 3], "a0 b0 a1 went");
@@ -353,15 +303,17 @@ fn the_oldest_segments_of_all_topics_go_over_the_total() {
 
 #[test]
 fn a_delay_of_nothing_works_and_a_stop_waits_for_no_file() {
-    let mut rig = rig(&[
-        ("segment.bytes", "14"),
-        ("retention.bytes", "0"),
-        ("file.delete.delay.ms", "0"),
-    ]);
-    rig.create("a", 1, &[]);
+    let mut rig = filled(
+        &[
+            ("segment.bytes", "14"),
+            ("retention.bytes", "0"),
+            ("file.delete.delay.ms", "0"),
+        ],
+        0,
+    );
     rig.create("b", 1, &[("file.delete.delay.ms", "60000")]);
-    fill(&mut rig, "a", 3);
-    fill(&mut rig, "b", 3);
+    rig.put_numbers("a", 3);
+    rig.put_numbers("b", 3);
     rig.later(second());
     assert_eq!(rig.files("/data/a-0", ".deleted"), [""; 0]);
     assert_eq!(rig.files("/data/b-0", ".deleted").len(), 9);
@@ -383,22 +335,19 @@ fn a_big_file_is_shortened_in_slices_and_only_when_nobody_sends_from_it() {
 
 /// The segment is sent from, from a time on at which it is sealed or still the active one.
 fn shorten_while_it_is_sent(is_active: bool) {
-    let mut rig = rig(&[("segment.bytes", "14"), ("file.delete.delay.ms", "10")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", if is_active { 1 } else { 2 });
-    let Response::Fetched {
-        range: Some(range), ..
-    } = rig.reply(&fetch("a", 0, (100, 1), 0))
-    else {
-        panic!("a record is there")
-    };
+    let mut rig = filled(
+        &[("segment.bytes", "14"), ("file.delete.delay.ms", "10")],
+        0,
+    );
+    rig.put_numbers("a", if is_active { 1 } else { 2 });
+    let range = rig.first_range("a");
     if is_active {
-        fill(&mut rig, "a", 1);
+        rig.put_numbers("a", 1);
     }
     rig.trim("a", 1);
     rig.settle();
     let path = Path::new("/data/a-0/00000000000000000000.log.deleted");
-    let file = rig.mem.open(path, OpenMode::Write).unwrap();
+    let file = rig.open(path);
     file.set_len(4 * SLICE_BYTES).unwrap();
     rig.later(Duration::from_millis(10));
     assert_eq!(file.len().unwrap(), 4 * SLICE_BYTES, "it is being sent");
@@ -412,8 +361,7 @@ fn shorten_while_it_is_sent(is_active: bool) {
     rig.pass(Duration::from_millis(100));
     let mut sizes = Vec::new();
     while rig.stat("deleted_files_waiting") > 0 {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
         sizes.push(file.len().unwrap() / SLICE_BYTES);
     }
     sizes.dedup();
@@ -426,18 +374,18 @@ fn a_topic_made_anew_is_not_hurt_by_files_of_the_old_one() {
     let mut rig = rig(&[("segment.bytes", "14"), ("file.delete.delay.ms", "5000")]);
     for _ in 0..2 {
         rig.create("a", 1, &[]);
-        fill(&mut rig, "a", 3);
+        rig.put_numbers("a", 3);
         rig.trim("a", 1);
         rig.settle();
         assert_eq!(rig.files("/data/a-0", ".deleted").len(), 3);
         rig.pass(Duration::from_secs(3));
         if rig.values("a").len() == 2 && rig.stat("topics") == 1 {
-            assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+            rig.delete("a");
         }
         rig.settle();
     }
     rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 3);
+    rig.put_numbers("a", 3);
     rig.trim("a", 1);
     rig.later(Duration::from_secs(4));
     assert_eq!(
@@ -449,14 +397,11 @@ fn a_topic_made_anew_is_not_hurt_by_files_of_the_old_one() {
 
 #[test]
 fn a_slice_takes_out_a_few_segments_and_leaves_the_rest_to_the_next() {
-    let mut rig = rig(&[("segment.bytes", "14"), ("retention.bytes", "0")]);
-    rig.create("a", 1, &[]);
-    fill(&mut rig, "a", 50);
+    let mut rig = filled(&[("segment.bytes", "14"), ("retention.bytes", "0")], 50);
     rig.pass(second());
     let mut before = rig.segments("a").len();
     while rig.broker.next_deadline() <= Some(rig.now().mono) {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
         let now = rig.segments("a").len();
         assert!(before <= now + 5, "{before} to {now} in one slice");
         before = now;
@@ -468,19 +413,11 @@ fn a_slice_takes_out_a_few_segments_and_leaves_the_rest_to_the_next() {
 fn retention_survives_a_crash_and_a_fault_at_every_operation() {
     for is_crash in [true, false] {
         for at in 0.. {
-            let mut rig = rig(&[("segment.bytes", "14"), ("file.delete.delay.ms", "0")]);
-            rig.create("a", 1, &[]);
-            fill(&mut rig, "a", 4);
+            let mut rig = filled(&[("segment.bytes", "14"), ("file.delete.delay.ms", "0")], 4);
             rig.alter("a", &[("retention.bytes", "60")]);
-            rig.fs.arm(Fault {
-                at,
-                from_then_on: is_crash,
-                kind: FaultKind::Io,
-                reads: false,
-            });
+            rig.fs.arm(fault(at, FaultKind::Io, is_crash));
             rig.later(second());
-            let struck = rig.fs.struck();
-            rig.fs.disarm();
+            let struck = rig.disarm();
             let mut after = if is_crash {
                 rig.crashed()
             } else {
@@ -559,19 +496,12 @@ fn a_wrong_append_time_deletes_nothing_while_a_full_disk_prevents_an_index_rebui
         1,
         &[("retention.ms", "36000000"), ("segment.bytes", "100")],
     );
-    for _ in 0..3 {
-        rig.put("a", &"x".repeat(50));
-    }
+    rig.put_many("a", 3, &"x".repeat(50));
     rig.broker.close(&rig.clock).unwrap();
-    let (mem, dir) = (rig.mem.kill(), rig.settings.data_dir.join("a-0"));
-    mem.remove_file(&dir.join(format!("{:020}.timeindex", 0)))
-        .unwrap();
-    let times = mem
-        .open(&dir.join("append-times"), OpenMode::Write)
-        .unwrap();
-    times.set_len(0).unwrap();
-    times.write_all_at(b"0 1\n", 0).unwrap();
-    let mut rig = Rig::start_at(mem, rig.settings.clone(), rig.now().wall_ms).unwrap();
+    let index = Path::new("/data/a-0/00000000000000000000.timeindex");
+    rig.mem.remove_file(index).unwrap();
+    rig.write_file("/data/a-0/append-times", b"0 1\n");
+    let mut rig = Rig::start_at(rig.mem.kill(), rig.settings.clone(), rig.now().wall_ms).unwrap();
     rig.mem.set_capacity(Some(0));
     rig.later(HOUR);
     assert_eq!(rig.values("a").len(), 3);
@@ -579,8 +509,7 @@ fn a_wrong_append_time_deletes_nothing_while_a_full_disk_prevents_an_index_rebui
 
 #[test]
 fn a_backup_ends_before_a_record_that_a_failed_sync_refused() {
-    let mut rig = rig(&[]);
-    rig.create("a", 1, &[]);
+    let mut rig = filled(&[], 0);
     rig.put("a", "x");
     rig.later(second() * 100);
     // The write succeeds.
@@ -590,18 +519,13 @@ fn a_backup_ends_before_a_record_that_a_failed_sync_refused() {
     assert_eq!(rig.values("a"), ["x"]);
     let _lock = rig.mem.lock(Path::new("/data/topics")).unwrap();
     rig.later(second() * 100);
-    let text = crate::fs::read_file(&rig.mem.disk(), Path::new("/data/backup-ends"), 1000).unwrap();
-    assert!(
-        text.ends_with(b" 0 0 1 0 37\nend\n"),
-        "{}",
-        text.escape_ascii()
-    );
+    let text = rig.text("/data/backup-ends");
+    assert!(text.ends_with(" 0 0 1 0 37\nend\n"), "{text:?}");
 }
 
 /// A broker whose backup has just released its lock.
 fn after_a_backup() -> Rig {
-    let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "1000")]);
-    rig.create("a", 1, &[]);
+    let mut rig = filled(&[("segment.bytes", "14"), ("retention.ms", "1000")], 0);
     rig.put("a", "x");
     let _lock = rig.mem.lock(Path::new("/data/topics")).unwrap();
     rig.later(second() * 100);
@@ -631,13 +555,7 @@ fn stale_backup_ends_are_removed_before_retention_resumes() {
 fn stale_backup_ends_are_removed_after_a_start_with_a_failed_operation() {
     for at in 0.. {
         let old = after_a_backup();
-        let fs = FaultFs::new(old.mem.kill());
-        fs.arm(Fault {
-            at,
-            from_then_on: false,
-            kind: FaultKind::NoSpace,
-            reads: false,
-        });
+        let fs = faulty(old.mem.kill(), fault(at, FaultKind::NoSpace, false));
         let started = Rig::start_on(fs.clone(), old.settings.clone(), old.now().wall_ms);
         if fs.struck() == 0 {
             break;
@@ -652,8 +570,7 @@ fn stale_backup_ends_are_removed_after_a_start_with_a_failed_operation() {
 #[test]
 fn overlapping_backups_get_their_own_ends_and_retention_waits_for_both() {
     for first_to_end in 0..2 {
-        let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "1000")]);
-        rig.create("a", 1, &[]);
+        let mut rig = filled(&[("segment.bytes", "14"), ("retention.ms", "1000")], 0);
         let mut locks = Vec::new();
         for path in ["/data/topics", "/data/directory-id"] {
             rig.put("a", "x");

@@ -7,9 +7,7 @@ const ACTIVE: &str = "retention_active_segment";
 const HOUR: Duration = Duration::from_hours(1);
 
 fn rig(configs: &[(&str, &str)]) -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 1, configs);
-    rig
+    Rig::with_configs(FsyncPolicy::Always, "t", configs)
 }
 
 /// Checks that the warning advises this setting, and ends with it.
@@ -27,21 +25,11 @@ fn put_old(rig: &mut Rig, topic: &str) {
 }
 
 fn put_aged(rig: &mut Rig, topic: &str, age_ms: i64) {
-    let now = rig.now();
-    let payload = Payload::Record {
-        timestamp: Some(now.wall_ms - age_ms),
-        key: None,
-        value: Some(b"old"),
-        headers: &[],
-    };
-    rig.broker.append(target_of(topic), &payload, now).unwrap();
-    rig.turn();
+    rig.put_at(topic, rig.now().wall_ms - age_ms, b"old");
 }
 
 fn put_megabytes(rig: &mut Rig, count: usize) {
-    for _ in 0..count {
-        rig.put("t", &"x".repeat(1_000_000));
-    }
+    rig.put_many("t", count, &"x".repeat(1_000_000));
 }
 
 #[test]
@@ -93,9 +81,7 @@ fn a_warning_names_five_topics_and_counts_the_rest() {
         put_old(rig, topic);
     }
     let message = rig.warning(OLD).unwrap();
-    for part in ["7 topics", "retention.ms=1d -- -a`", "2 more"] {
-        assert!(message.contains(part), "{message}");
-    }
+    assert_contains_all(&message, &["7 topics", "retention.ms=1d -- -a`", "2 more"]);
 }
 
 #[test]
@@ -132,6 +118,6 @@ fn smaller_segments_are_advised_neither_for_automatic_ones_nor_on_a_full_disk() 
     put_megabytes(rig, 5);
     assert_eq!(rig.warning(ACTIVE), None);
     rig.alter("t", &[("segment.bytes", "1GiB")]);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     assert!(!rig.warning(ACTIVE).unwrap().contains("topics alter"));
 }

@@ -1,6 +1,5 @@
-//! A disk that is busy whenever something is left to it beside the loop: compaction, retention, deletion and clients meanwhile.
+//! A disk that is busy whenever something is left to it in the background: compaction, retention, deletion and clients meanwhile.
 
-use crate::fs::Fs;
 use std::collections::HashMap;
 
 use super::*;
@@ -16,11 +15,7 @@ fn rig(fsync: FsyncPolicy) -> Rig {
         ("log.retention.check.interval.ms", "50"),
         ("file.delete.delay.ms", "30"),
     ];
-    let configs = configs.map(|(name, value)| (name.into(), value.into()));
-    Rig::with(Settings {
-        configs: configs.into(),
-        ..settings(fsync)
-    })
+    Rig::with_defaults(fsync, &configs)
 }
 
 /// The ends of names that files have while somebody works on them.
@@ -48,7 +43,7 @@ fn run(seed: u64, fsync: FsyncPolicy) {
                 rig.alter("a", &[("cleanup.policy", policy(&mut random))]);
             }
             2 => {
-                assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+                rig.delete("a");
                 rig.create("a", 1, &[("cleanup.policy", policy(&mut random))]);
                 last.clear();
             }
@@ -60,14 +55,12 @@ fn run(seed: u64, fsync: FsyncPolicy) {
         let offset = rig.put_keyed("a", &key, Some(&format!("{n}")));
         last.insert(key, offset);
         rig.put("b", "value");
-        rig.pass(STEP);
-        rig.broker.tick(&rig.clock);
+        rig.tick_after(STEP);
         assert_eq!(rig.values("a").last(), Some(&n.to_string()));
     }
     for _ in 0..5_000 {
         rig.pass(STEP);
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
     }
     for directory in ["/data/a-0", "/data/b-0"] {
         for end in UNFINISHED {
@@ -88,8 +81,7 @@ fn run(seed: u64, fsync: FsyncPolicy) {
         rig.reply(&Request::Delete(topic.as_bytes()));
     }
     for _ in 0..100 {
-        rig.pass(STEP);
-        rig.broker.tick(&rig.clock);
+        rig.tick_after(STEP);
     }
     let is_left = |name: &String| name.starts_with("a-") || name.starts_with("b-");
     assert!(!rig.files("/data", "").iter().any(is_left));
@@ -111,15 +103,13 @@ fn clients_go_on_while_the_disk_is_busy_and_everything_comes_to_an_end() {
 
 #[test]
 fn a_deleted_topic_leaves_no_file_that_was_just_being_made() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[("segment.bytes", "14")]);
-    rig.put("a", "x");
-    rig.put("a", "y");
+    let mut rig = Rig::with_configs(FsyncPolicy::Never, "a", &[("segment.bytes", "14")]);
+    rig.put_each("a", &["x", "y"]);
     rig.pass(Duration::from_secs(10));
     rig.fs.put_off(9);
     rig.broker.tick(&rig.clock);
     assert_eq!(rig.files("/data/a-0", "append-times"), [""; 0]);
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     rig.settle();
     assert!(!rig.mem.exists(Path::new("/data/a-0")).unwrap());
 }
@@ -130,8 +120,7 @@ fn a_sealed_segment_whose_writeback_failed_does_not_count_as_durable() {
         let mut rig = Rig::new(FsyncPolicy::Never);
         rig.mem.ignore_sync_all();
         rig.create("a", 1, &[("segment.bytes", "14")]);
-        rig.put("a", "x");
-        rig.put("a", "y");
+        rig.put_each("a", &["x", "y"]);
         let segment = Path::new("/data/a-0/00000000000000000000.log");
         assert!(rig.mem.fail_writeback(segment));
         if is_closed {
@@ -156,8 +145,7 @@ fn compaction_keeps_its_sources_if_the_writeback_of_its_output_failed() {
     let output = Path::new("/data/a-0/00000000000000000000.log.cleaned");
     let mut has_failed = false;
     for _ in 0..500 {
-        rig.pass(100 * STEP);
-        rig.broker.tick(&rig.clock);
+        rig.tick_after(100 * STEP);
         has_failed |= rig.mem.fail_writeback(output);
     }
     assert!(has_failed);
@@ -166,11 +154,8 @@ fn compaction_keeps_its_sources_if_the_writeback_of_its_output_failed() {
 
 #[test]
 fn due_partitions_are_synced_in_groups_and_a_failure_stays_with_its_partition() {
-    let mut rig = Rig::new(FsyncPolicy::EveryMs(100));
-    rig.create("a", 33, &[]);
-    for partition in 0..33 {
-        rig.put(&format!("a/{partition}"), "x");
-    }
+    let mut rig = Rig::with_topic(FsyncPolicy::EveryMs(100), "a", 33);
+    rig.put_everywhere("a", 33);
     let segment = Path::new("/data/a-7/00000000000000000000.log");
     assert!(rig.mem.fail_writeback(segment));
     rig.fs.put_off(9);

@@ -1,7 +1,6 @@
 //! A disk that is full, or nearly: what is refused, what goes on, what comes back by itself.
 
 use super::*;
-use crate::fs::Fs;
 
 fn rig(min_free_bytes: u64, segment_bytes: &str) -> Rig {
     Rig::with(Settings {
@@ -19,21 +18,8 @@ fn fill(rig: &mut Rig, target: &str) -> Vec<String> {
     let mut good = Vec::new();
     for n in 0..1000 {
         let value = format!("{n} {}", "-".repeat(1000));
-        let appended = rig.append(target, None, &value);
-        rig.flush();
-        let is_good = appended
-            .as_ref()
-            .is_ok_and(|run| is_good(rig.broker.verdict(run), run.first_offset));
-        let verdict = appended.as_ref().map_or_else(
-            |error| Some(error.clone()),
-            |run| rig.broker.verdict(run).error.clone(),
-        );
-        rig.broker.end_turn();
-        if !is_good {
-            assert_eq!(
-                verdict.map(|error| error.code),
-                Some(ErrorCode::DiskFull.into())
-            );
+        if let Err(error) = rig.try_put(target, &value) {
+            assert_eq!(error.code, ErrorCode::DiskFull);
             return good;
         }
         good.push(value);
@@ -47,7 +33,7 @@ fn a_full_disk_refuses_whole_records_and_everything_else_goes_on() {
     rig.create("a", 1, &[]);
     rig.create("b", 1, &[]);
     rig.put("b", "early");
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 100_000));
+    rig.leave_free(100_000);
     let good = fill(&mut rig, "a");
     assert!(good.len() > 25);
     assert_eq!(rig.values("a"), good, "nothing half-written");
@@ -72,7 +58,7 @@ fn a_full_disk_refuses_whole_records_and_everything_else_goes_on() {
         "without a restart"
     );
     fill(&mut rig, "a");
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     rig.settle();
     assert_eq!(rig.put("b", "late"), (0, 1));
     assert_eq!(rig.crashed().values("b"), ["early", "late"]);
@@ -84,10 +70,10 @@ fn full_without_spare() -> Rig {
     rig.create("a", 1, &[("flush.ms", "1000000")]);
     rig.create("b", 1, &[]);
     rig.put("b", "early");
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 300_000));
+    rig.leave_free(300_000);
     fill(&mut rig, "a");
     let _ = rig.mem.remove_file(Path::new("/data/spare"));
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     rig
 }
 
@@ -95,7 +81,7 @@ fn full_without_spare() -> Rig {
 fn delete_makes_room_where_even_the_spare_is_gone() {
     for when in ["at once", "after a crash"] {
         let mut rig = full_without_spare();
-        assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+        rig.delete("a");
         if when == "after a crash" {
             rig = rig.crashed();
         }
@@ -120,7 +106,7 @@ fn a_start_without_any_room_leaves_the_end_of_a_deletion_for_later() {
         let mut rig = rig.restarted();
         rig.mem.set_capacity(Some(0));
         let _ = rig.mem.remove_file(Path::new("/data/spare"));
-        assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+        rig.delete("a");
         if !is_marked_only {
             rig.settle();
         }
@@ -150,11 +136,7 @@ fn trim_makes_room_where_even_the_spare_is_gone() {
             ErrorCode::DiskFull,
             "no segment goes, so no room comes"
         );
-        assert!(
-            refused.message.contains("nothing was changed"),
-            "{}",
-            refused.message
-        );
+        assert_contains(&refused.message, "nothing was changed");
         assert_eq!(rig.offsets("a"), [(0, 0, latest)]);
         let start = rig.segments("a")[10];
         assert!(matches!(
@@ -175,7 +157,7 @@ fn trim_makes_room_where_even_the_spare_is_gone() {
 fn a_refused_record_leaves_no_topic_behind() {
     for room in (0..).step_by(1000) {
         let mut rig = rig(0, "100000");
-        rig.mem.set_capacity(Some(rig.mem.used_bytes() + room));
+        rig.leave_free(room);
         let appended = rig.append("new", None, "value");
         rig.flush();
         let is_refused = match &appended {
@@ -201,7 +183,7 @@ fn a_refused_record_leaves_no_topic_behind() {
 fn retention_makes_room_on_a_full_disk() {
     let mut rig = rig(0, "8192");
     rig.create("a", 1, &[("retention.ms", "60000")]);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 100_000));
+    rig.leave_free(100_000);
     let good = fill(&mut rig, "a");
     rig.later(Duration::from_mins(10));
     let end = i64::try_from(good.len()).unwrap();
@@ -214,8 +196,7 @@ fn segments_deleted_on_a_full_disk_do_not_wait_for_the_delete_delay() {
     for min_free in [0, 1 << 30] {
         let mut rig = rig(min_free, "8192");
         rig.create("a", 1, &[("file.delete.delay.ms", "60000")]);
-        let capacity = rig.mem.used_bytes() + min_free + 100_000;
-        rig.mem.set_capacity(Some(capacity));
+        rig.leave_free(min_free + 100_000);
         rig.later(Duration::from_secs(1));
         let end = i64::try_from(fill(&mut rig, "a").len()).unwrap();
         assert!(matches!(rig.trim("a", 20), Response::Trimmed { .. }));
@@ -230,12 +211,10 @@ fn an_append_that_finds_the_disk_full_ends_the_delete_delay() {
     for min_free in [0, 1 << 30] {
         let mut rig = rig(min_free, "8192");
         rig.create("a", 1, &[("file.delete.delay.ms", "60000")]);
-        for _ in 0..30 {
-            rig.put("a", &"x".repeat(5000));
-        }
+        rig.put_many("a", 30, &"x".repeat(5000));
         assert!(matches!(rig.trim("a", 20), Response::Trimmed { .. }));
         rig.later(Duration::from_secs(1));
-        rig.mem.set_capacity(Some(rig.mem.used_bytes() + min_free));
+        rig.leave_free(min_free);
         rig.later(Duration::from_secs(1));
         assert!(rig.stat("deleted_files_waiting") > 0);
         fill(&mut rig, "a");
@@ -256,18 +235,11 @@ fn appends_stop_before_the_disk_is_full_and_come_back() {
     let free = rig.mem.free_bytes(Path::new("/data")).unwrap();
     assert!((35_000..50_000).contains(&free), "{free}");
     let error = rig.append("new", None, "x").unwrap_err();
-    assert_eq!(error.code, ErrorCode::DiskFull);
-    assert!(
-        error.message.contains("--min-free-bytes is 50000"),
-        "{error}"
-    );
+    assert_error(&error, ErrorCode::DiskFull, "--min-free-bytes is 50000");
     assert_eq!(rig.topic_names(), ["a"], "nothing was created");
     assert_eq!(rig.values("a"), good);
     assert!(matches!(rig.sync(), Response::Done));
-    assert!(matches!(
-        rig.alter("a", &[("segment.ms", "7")]),
-        Response::Done
-    ));
+    rig.set_config("a", ("segment.ms", "7"));
     rig.mem.set_capacity(Some(full + 1_000_000));
     assert!(
         rig.append("a", None, "x").is_err(),
@@ -285,7 +257,7 @@ fn the_first_advised_trim_lets_writes_resume_even_during_a_backup() {
         let _backup = rig.mem.lock(Path::new("/data/topics")).unwrap();
         rig.broker.tick(&rig.clock);
         assert!(rig.broker.store().is_paused_for_backup());
-        rig.mem.set_capacity(Some(rig.mem.used_bytes() + 200_000));
+        rig.leave_free(200_000);
         let end = i64::try_from(fill(&mut rig, "a").len()).unwrap();
         let (kept, before) = if keeps_half {
             (end / 2, format!("-{}", end / 2))
@@ -313,7 +285,7 @@ fn the_spare_makes_room_for_the_successor_of_a_trimmed_segment() {
     let mut rig = Rig::start_on(fs, settings(FsyncPolicy::Always), 1_000_000).unwrap();
     rig.put("a", &"x".repeat(200_000));
     rig.trim("a", 1);
-    rig.mem.set_capacity(Some(rig.mem.used_bytes()));
+    rig.leave_free(0);
     rig.settle();
     assert_eq!(rig.put("a", &"x".repeat(100_000)), (0, 1));
 }

@@ -1,12 +1,10 @@
 //! Start, orderly stop, and what a start refuses.
 
 use super::*;
-use crate::fs::{Fs, OpenMode};
 
 #[test]
 fn a_stop_writes_the_marker_and_a_start_finds_everything() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 2);
     rig.put("a/0", "x");
     rig.append("a/1", None, "not flushed yet").unwrap();
     let mut after = rig.restarted();
@@ -27,9 +25,7 @@ fn what_many_partitions_hold_is_on_the_disk_when_a_stop_is_over() {
             rig.mem.ignore_sync_all();
         }
         rig.create("a", 20, &[]);
-        for number in 0..20 {
-            rig.put(&format!("a/{number}"), "x");
-        }
+        rig.put_everywhere("a", 20);
         rig.broker.close(&rig.clock).expect("an orderly stop");
         let mut after = rig.crashed();
         for number in 0..20 {
@@ -44,9 +40,7 @@ fn a_shutdown_with_few_descriptors_does_not_sync_each_log() {
         let mut rig = Rig::new(FsyncPolicy::Never);
         rig.broker.store().context().set_open_files(open_files);
         rig.create("a", 60, &[]);
-        for number in 0..60 {
-            rig.put(&format!("a/{number}"), "x");
-        }
+        rig.put_everywhere("a", 60);
         let before = rig.mem.syncs();
         rig.broker.close(&rig.clock).expect("a clean shutdown");
         let syncs = rig.mem.syncs() - before;
@@ -73,8 +67,7 @@ fn a_second_broker_is_refused_and_told_what_to_do() {
 
 #[test]
 fn a_bind_that_fails_changes_nothing() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "a", 1);
     rig.broker.close(&rig.clock).unwrap();
     let mem = rig.mem.kill();
     let error = Broker::open(mem.disk(), settings(FsyncPolicy::Never), &rig.clock, || {
@@ -106,9 +99,7 @@ fn a_config_that_is_none_stops_the_start_before_anything() {
 #[test]
 fn a_stop_that_cannot_write_is_no_clean_stop() {
     for at in 0.. {
-        let mut rig = Rig::new(FsyncPolicy::Never);
-        rig.create("a", 1, &[]);
-        rig.put("a", "x");
+        let mut rig = Rig::with_record(FsyncPolicy::Never, "x");
         rig.fail_at(at, FaultKind::IoAfter);
         let closed = rig.broker.close(&rig.clock);
         let is_over = rig.fs.struck() == 0;
@@ -163,39 +154,27 @@ fn stats_has_every_name_and_counts() {
 
 #[test]
 fn create_of_a_topic_whose_file_is_damaged_says_so_and_harms_nothing() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", 1);
     rig.put("a", "x");
     let path = Path::new("/data/topics/a");
     let text = crate::fs::read_file(&rig.mem.disk(), path, 1000).unwrap();
-    let file = rig.mem.open(path, OpenMode::Write).unwrap();
+    let file = rig.open(path);
     file.write_all_at(b"#", 0).unwrap();
     let mut after = rig.killed();
     let error = after.error(&create("a", Some(1), &[]));
-    assert_eq!(error.code, ErrorCode::Storage);
-    assert!(
-        error.message.contains("/data/topics/a is damaged"),
-        "{error}"
-    );
-    let file = after.mem.open(path, OpenMode::Write).unwrap();
+    assert_error(&error, ErrorCode::Storage, "/data/topics/a is damaged");
+    let file = after.open(path);
     file.write_all_at(&text, 0).unwrap();
     assert_eq!(after.killed().values("a"), ["x"]);
 }
 
 #[test]
 fn one_topic_that_cannot_be_opened_keeps_nobody_else_from_being_served() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("bad", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "bad", 1);
     rig.create("good", 1, &[]);
     rig.put("bad", "x");
     rig.put("good", "x");
-    let commit = Request::Commit {
-        group: b"g",
-        target: target_of("bad"),
-        offset: OffsetSpec::Offset(1),
-    };
-    assert!(matches!(rig.handle(ALICE, &commit), Handled::Commit(Ok(_))));
-    rig.turn();
+    rig.commit("g", "bad", 1);
     rig.broker.close(&rig.clock).unwrap();
     let mem = rig.mem.kill();
     let directory = Path::new("/data/bad-0");
@@ -225,24 +204,16 @@ fn one_topic_that_cannot_be_opened_keeps_nobody_else_from_being_served() {
     mem.remove_file(directory).unwrap();
     let mut rig = Rig::start(mem, rig.settings.clone()).expect("it starts");
     assert_eq!(rig.offsets("bad"), [(0, 1, 1)], "its offsets go on");
-    let committed = Request::Committed {
-        group: b"g",
-        target: target_of("bad"),
-    };
-    let Response::Committed(rows) = rig.reply(&committed) else {
-        panic!("the group is there");
-    };
-    assert_eq!(rows[0].committed, Some(1));
+    assert_eq!(rig.committed("bad"), Some(1));
 }
 
 /// A broker that was killed while it wrote to each of some partitions.
 fn torn(partitions: u32) -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", partitions, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "a", partitions);
     for number in 0..partitions {
         rig.put(&format!("a/{number}"), "x");
         let log = format!("/data/a-{number}/{:020}.log", 0);
-        let log = rig.mem.open(Path::new(&log), OpenMode::Write).unwrap();
+        let log = rig.open(&log);
         log.write_all_at(b"torn", log.len().unwrap()).unwrap();
     }
     rig.killed()
@@ -263,19 +234,12 @@ fn a_start_needs_no_more_syncs_for_more_torn_ends() {
 #[test]
 fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
     for (has_recovery_point, is_directory) in [(true, false), (false, false), (true, true)] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("t", 1, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "t", 1);
         if has_recovery_point {
             rig = rig.restarted();
         }
         rig.put("t", "x");
-        let commit = Request::Commit {
-            group: b"g",
-            target: target_of("t"),
-            offset: OffsetSpec::Offset(1),
-        };
-        assert!(matches!(rig.handle(ALICE, &commit), Handled::Commit(Ok(_))));
-        rig.turn();
+        rig.commit("g", "t", 1);
         rig.mem.remove_file(Path::new("/data/topics/t")).unwrap();
         if is_directory {
             rig.mem.create_dir(Path::new("/data/topics/t")).unwrap();
@@ -295,7 +259,7 @@ fn a_stray_copy_of_a_partition_does_not_fail_sync() {
     let mut rig = Rig::new(FsyncPolicy::Never);
     rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
     let log = Path::new("/data/copy-0/00000000000000000007.log");
-    rig.mem.open(log, crate::fs::OpenMode::CreateNew).unwrap();
+    rig.mem.open(log, OpenMode::CreateNew).unwrap();
     rig = rig.restarted();
     assert_eq!(rig.stat("offline_topics"), 1);
     assert!(matches!(rig.sync(), Response::Done));

@@ -16,8 +16,7 @@ fn rig(fsync: FsyncPolicy, retention_total_bytes: u64) -> Rig {
 }
 
 fn leave_room(rig: &Rig, bytes: u64) {
-    let reserved = rig.mem.used_bytes() + rig.settings.min_free_bytes;
-    rig.mem.set_capacity(Some(reserved + bytes));
+    rig.leave_free(rig.settings.min_free_bytes + bytes);
 }
 
 /// Writes 256 KiB for each key, and fails if that is refused.
@@ -28,13 +27,8 @@ fn put(rig: &mut Rig, topic: &str, keys: impl IntoIterator<Item = u32>) {
     }
 }
 
-fn records(rig: &Rig) -> u64 {
-    let store = &rig.broker.store();
-    store
-        .logs()
-        .log(store.logs().partition_key("t", 0).unwrap())
-        .unwrap()
-        .record_count()
+fn records(rig: &mut Rig) -> u64 {
+    rig.log("t").record_count()
 }
 
 #[test]
@@ -94,8 +88,7 @@ fn a_copy_that_cannot_fit_takes_no_room() {
     leave_room(rig, 22 * MIB);
     rig.pass(CHECK);
     for _ in 0..1000 {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
         assert!(rig.broker.store().logs().disk_room() > 21 * MIB);
     }
     assert_eq!(rig.broker.store().cleaner_runs(), 1);
@@ -120,8 +113,7 @@ fn a_copy_that_cannot_fit_takes_no_room_under_any_settings() {
         rig.pass(CHECK);
         rig.put_keyed("t", "next", Some("rolls the segment"));
         for _ in 0..2000 {
-            rig.turn();
-            rig.broker.tick(&rig.clock);
+            rig.turn_and_tick();
             assert!(
                 rig.broker.store().logs().disk_room() > 21 * MIB,
                 "{config:?}"
@@ -142,8 +134,7 @@ fn an_early_copy_that_cannot_fit_spares_a_nearly_full_disk() {
     leave_room(rig, 10 * MIB);
     rig.pass(CHECK);
     for _ in 0..1000 {
-        rig.turn();
-        rig.broker.tick(&rig.clock);
+        rig.turn_and_tick();
         assert!(rig.broker.store().logs().disk_room() > 5 * MIB);
     }
     assert!(rig.broker.store().cleaner_runs() > 0);
@@ -156,9 +147,7 @@ fn a_table_too_large_to_copy_is_uncleanable_only_from_its_regular_time() {
     for _ in 0..2 {
         rig = Rig::start_at(rig.mem.kill(), rig.settings.clone(), rig.now().wall_ms).unwrap();
         leave_room(&rig, 17 * MIB);
-        for _ in 0..3 {
-            rig.later(CHECK);
-        }
+        rig.later_in_steps(3, CHECK);
         assert_eq!(rig.stat("uncleanable_partitions"), 0);
         assert_eq!(rig.broker.store().cleaner_runs(), 1);
     }
@@ -173,11 +162,10 @@ fn a_copy_rescues_a_full_disk() {
     rig.later(CHECK);
     assert_eq!(rig.segments("t"), [0], "the disk is roomy");
 
-    rig.mem.set_capacity(Some(rig.mem.used_bytes() + 7 * MIB));
+    rig.leave_free(7 * MIB);
     rig.pass(Duration::from_secs(1));
     assert!(rig.append("t", Some("key"), "refused").is_err());
-    rig.later(CHECK);
-    rig.later(CHECK);
+    rig.later_in_steps(2, CHECK);
     put(rig, "t", [0]);
     assert_eq!(records(rig), 17);
 }

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::api::ConfigSource;
-use crate::fs::{Fs, OpenMode};
 use crate::store::{DELETE_STEPS, SLICE_BYTES};
 use std::path::PathBuf;
 
@@ -37,21 +36,12 @@ fn names_follow_the_rules_for_every_request_that_would_write() {
     ] {
         let error = rig.error(&create(bad, Some(1), &[]));
         assert_eq!(error.code, ErrorCode::InvalidTopic, "{bad}");
-        assert_eq!(
-            rig.error(&Request::Delete(bad.as_bytes())).code,
-            ErrorCode::InvalidTopic,
-            "{bad}"
-        );
+        rig.expect_error(&Request::Delete(bad.as_bytes()), ErrorCode::InvalidTopic);
         let target = Target {
             topic: bad.as_bytes(),
             partition: None,
         };
-        let payload = Payload::Record {
-            timestamp: None,
-            key: None,
-            value: None,
-            headers: &[],
-        };
+        let payload = record(None, None);
         let now = rig.now();
         let error = rig.broker.append(target, &payload, now).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidTopic, "{bad}");
@@ -61,23 +51,16 @@ fn names_follow_the_rules_for_every_request_that_would_write() {
 
 #[test]
 fn a_write_creates_its_topic_only_where_it_then_succeeds() {
-    let mut rig = Rig::with(Settings {
-        configs: vec![
-            ("num.partitions".into(), "2".into()),
-            ("max.message.bytes".into(), "5".into()),
-            ("record.version".into(), "1".into()),
+    let mut rig = Rig::with_defaults(
+        FsyncPolicy::Always,
+        &[
+            ("num.partitions", "2"),
+            ("max.message.bytes", "5"),
+            ("record.version", "1"),
         ],
-        ..settings(FsyncPolicy::Always)
-    });
-    assert_eq!(
-        rig.append("new/2", None, "x").unwrap_err().code,
-        ErrorCode::UnknownPartition
     );
-    assert_eq!(
-        rig.append("new", None, "sixsix").unwrap_err().code,
-        ErrorCode::MessageTooLarge
-    );
-    let now = rig.now();
+    assert_eq!(rig.refusal("new/2", "x"), ErrorCode::UnknownPartition);
+    assert_eq!(rig.refusal("new", "sixsix"), ErrorCode::MessageTooLarge);
     let mut send = |timestamp, headers: &[u8]| {
         let payload = Payload::Record {
             timestamp,
@@ -85,10 +68,7 @@ fn a_write_creates_its_topic_only_where_it_then_succeeds() {
             value: None,
             headers,
         };
-        rig.broker
-            .append(target_of("new"), &payload, now)
-            .unwrap_err()
-            .code
+        rig.append_payload("new", &payload).unwrap_err().code
     };
     assert_eq!(send(Some(i64::MAX), b""), ErrorCode::InvalidTimestamp);
     assert_eq!(send(None, b"\0\x01"), ErrorCode::InvalidRecord);
@@ -108,10 +88,10 @@ fn a_write_creates_its_topic_only_where_it_then_succeeds() {
 
 #[test]
 fn without_auto_create_an_unknown_topic_stays_unknown() {
-    let mut rig = Rig::with(Settings {
-        configs: vec![("auto.create.topics.enable".into(), "false".into())],
-        ..settings(FsyncPolicy::Never)
-    });
+    let mut rig = Rig::with_defaults(
+        FsyncPolicy::Never,
+        &[("auto.create.topics.enable", "false")],
+    );
     let error = rig.append("new", None, "x").unwrap_err();
     assert_eq!(error.code, ErrorCode::UnknownTopic);
     assert!(error.to_string().contains("CREATE new"), "{error}");
@@ -126,21 +106,15 @@ fn limits_of_topics_and_partitions_hold_at_n_and_name_their_flag() {
     });
     rig.create("a", 2, &[]);
     let error = rig.error(&create("b", Some(4), &[]));
-    assert!(
-        error.message.contains("--max-partitions is 5, 3 are left"),
-        "{error}"
-    );
+    assert_contains(&error.message, "--max-partitions is 5, 3 are left");
     rig.create("b", 3, &[]);
     let error = rig.error(&create("c", Some(1), &[]));
-    assert!(error.message.contains("--max-topics=2"), "{error}");
+    assert_contains(&error.message, "--max-topics=2");
     assert!(rig.append("c", None, "x").is_err(), "not by a write either");
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     rig.create("c", 2, &[]);
     assert_eq!(rig.topic_names(), ["b", "c"]);
-    assert_eq!(
-        rig.error(&create("d", Some(0), &[])).code,
-        ErrorCode::BadArgument
-    );
+    rig.expect_error(&create("d", Some(0), &[]), ErrorCode::BadArgument);
 }
 
 #[test]
@@ -171,10 +145,7 @@ fn topics_are_listed_by_name_with_records_and_bytes() {
 
 #[test]
 fn create_checks_configs_and_describe_shows_every_one() {
-    let mut rig = Rig::with(Settings {
-        configs: vec![("segment.ms".into(), "1000".into())],
-        ..settings(FsyncPolicy::Never)
-    });
+    let mut rig = Rig::with_defaults(FsyncPolicy::Never, &[("segment.ms", "1000")]);
     for (name, value) in [
         ("segment.bytes", "13"),
         ("segment.bytes", ""),
@@ -182,8 +153,10 @@ fn create_checks_configs_and_describe_shows_every_one() {
         ("num.partitions", "1"),
         ("nonsense", "1"),
     ] {
-        let error = rig.error(&create("a", None, &[(name, value)]));
-        assert_eq!(error.code, ErrorCode::InvalidConfig, "{name}={value}");
+        rig.expect_error(
+            &create("a", None, &[(name, value)]),
+            ErrorCode::InvalidConfig,
+        );
     }
     assert_eq!(rig.topic_names(), [] as [&str; 0]);
     rig.create(
@@ -213,10 +186,7 @@ fn create_checks_configs_and_describe_shows_every_one() {
         Some(("9223372036854775807", ConfigSource::Default))
     );
     assert_eq!((before.0.len(), before.1.len()), (38, 1));
-    assert_eq!(
-        rig.error(&create("a", None, &[])).code,
-        ErrorCode::TopicExists
-    );
+    rig.expect_error(&create("a", None, &[]), ErrorCode::TopicExists);
     assert_eq!(
         described(&mut rig.restarted()),
         before,
@@ -226,11 +196,9 @@ fn create_checks_configs_and_describe_shows_every_one() {
 
 #[test]
 fn a_deletion_gives_appends_of_its_turn_their_verdict_and_the_name_back() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[]);
-    rig.put("a", "old");
+    let mut rig = Rig::with_record(FsyncPolicy::Always, "old");
     let old = rig.append("a", None, "undecided").unwrap();
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     let new = rig.append("a", None, "new").unwrap();
     assert_ne!(old.key, new.key, "a key is not given anew within the turn");
     assert_eq!(new.first_offset, 0);
@@ -241,26 +209,17 @@ fn a_deletion_gives_appends_of_its_turn_their_verdict_and_the_name_back() {
     assert_eq!(rig.values("a"), ["new"]);
     assert_eq!(rig.killed().values("a"), ["new"]);
     assert_eq!(rig.crashed().values("a"), ["new"]);
-    assert_eq!(
-        rig.error(&Request::Delete(b"b")).code,
-        ErrorCode::UnknownTopic
-    );
+    rig.expect_error(&Request::Delete(b"b"), ErrorCode::UnknownTopic);
 }
 
 #[test]
 fn a_crash_at_any_operation_of_create_and_delete_leaves_all_or_nothing() {
     for at in places() {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("keep", 1, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "keep", 1);
         rig.put("keep", "x");
         rig.create("old", 2, &[]);
         rig.put("old/1", "y");
-        rig.fs.arm(Fault {
-            at,
-            from_then_on: true,
-            kind: FaultKind::Io,
-            reads: false,
-        });
+        rig.fs.arm(fault(at, FaultKind::Io, true));
         let deleted = matches!(rig.reply(&Request::Delete(b"old")), Response::Done);
         let created = matches!(rig.reply(&create("new", Some(2), &[])), Response::Done);
         let is_over = rig.fs.struck() == 0;
@@ -296,41 +255,32 @@ fn a_crash_at_any_operation_of_create_and_delete_leaves_all_or_nothing() {
     }
 }
 
-fn try_put(rig: &mut Rig, target: &str, value: &str) -> bool {
-    let run = rig.append(target, None, value);
-    rig.flush();
-    let is_stored = run.is_ok_and(|run| is_good(rig.broker.verdict(&run), run.first_offset));
-    rig.broker.end_turn();
-    is_stored
-}
-
 #[test]
 fn a_create_or_delete_that_fails_once_can_be_tried_again() {
     for at in 0.. {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("old", 2, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Always, "old", 2);
         rig.put("old/1", "y");
         rig.fail_at(at, FaultKind::NoSpace);
         if !matches!(rig.reply(&create("new", Some(2), &[])), Response::Done) {
             assert_eq!(rig.topic_names(), ["old"], "at {at}");
             rig.create("new", 2, &[]);
         }
-        if !try_put(&mut rig, "new/0", "x") {
+        if rig.try_put("new/0", "x").is_err() {
             if rig.stat("read_only_partitions") == 1 {
                 // The fault struck the fdatasync: that is final.
                 continue;
             }
-            assert!(try_put(&mut rig, "new/0", "x"), "the second time, at {at}");
+            assert_eq!(
+                rig.try_put("new/0", "x"),
+                Ok(()),
+                "the second time, at {at}"
+            );
         }
         if !matches!(rig.reply(&Request::Delete(b"old")), Response::Done) {
             assert_eq!(rig.values("old/1"), ["y"], "at {at}");
-            assert!(matches!(
-                rig.reply(&Request::Delete(b"old")),
-                Response::Done
-            ));
+            rig.delete("old");
         }
-        let is_over = rig.fs.struck() == 0;
-        rig.fs.disarm();
+        let is_over = rig.disarm() == 0;
         rig.create("old", 1, &[]);
         assert_eq!(rig.values("old"), [] as [&str; 0], "at {at}");
         let mut after = rig.restarted();
@@ -357,7 +307,7 @@ fn a_stranger_with_records_is_in_the_way_by_name() {
         .unwrap();
     let mut rig = Rig::start(mem, settings(FsyncPolicy::Never)).unwrap();
     let error = rig.error(&create("a", Some(1), &[]));
-    assert!(error.message.contains("/data/a-0"), "{error}");
+    assert_contains(&error.message, "/data/a-0");
     assert!(rig.append("a", None, "x").is_err());
     rig.create("b", 1, &[]);
     assert_eq!(rig.put("b", "x"), (0, 0));
@@ -365,25 +315,17 @@ fn a_stranger_with_records_is_in_the_way_by_name() {
 
 #[test]
 fn a_big_log_is_shortened_in_slices_once_nobody_sends_from_it() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("a", 1, &[]);
-    rig.put("a", "x");
-    let Response::Fetched {
-        range: Some(range), ..
-    } = rig.reply(&fetch("a", 0, (100, 1), 0))
-    else {
-        panic!("a record is there")
-    };
+    let mut rig = Rig::with_record(FsyncPolicy::Never, "x");
+    let range = rig.first_range("a");
     let path = Path::new("/data/a-0/00000000000000000000.log");
-    let file = rig.mem.open(path, OpenMode::Write).unwrap();
+    let file = rig.open(path);
     file.set_len(4 * SLICE_BYTES).unwrap();
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     assert!(
         !rig.mem.exists(Path::new("/data/a-0")).unwrap(),
         "the names go at once"
     );
-    rig.turn();
-    rig.broker.tick(&rig.clock);
+    rig.turn_and_tick();
     assert_eq!(
         file.len().unwrap(),
         4 * SLICE_BYTES,
@@ -427,12 +369,7 @@ fn more_big_files_than_may_be_held_wait_for_their_turn_with_their_names() {
     for is_named_again in [false, true] {
         rig.create("a", 1, &[]);
         rig.put("a", "x");
-        let Response::Fetched {
-            range: Some(range), ..
-        } = rig.reply(&fetch("a", 0, (100, 1), 0))
-        else {
-            panic!("a record is there")
-        };
+        let range = rig.first_range("a");
         let path = |base: u64| PathBuf::from(format!("/data/a-0/{base:020}.log"));
         let files: Vec<_> = (0..10)
             .map(|base| rig.mem.open(&path(base), OpenMode::CreateOrKeep).unwrap())
@@ -440,7 +377,7 @@ fn more_big_files_than_may_be_held_wait_for_their_turn_with_their_names() {
         for file in &files {
             file.set_len(2 * SLICE_BYTES).unwrap();
         }
-        assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+        rig.delete("a");
         assert_eq!(logs(&rig), 6 + 2, "and two indexes");
         let retry = rig.now().mono + Duration::from_millis(100);
         rig.broker.tick(&rig.clock);
@@ -476,7 +413,7 @@ fn the_files_of_a_deleted_topic_go_over_turns_and_its_name_can_be_taken_meanwhil
     for is_named_again in [false, true] {
         rig.create("a", partitions, &[]);
         rig.put("a/0", "x");
-        assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+        rig.delete("a");
         assert!(dirs(&rig) > 0, "each partition has three files");
         assert_eq!(rig.deadline(), Some(Duration::ZERO));
         let gone = rig.error(&read("a/0", OffsetSpec::Earliest, 0));
@@ -490,9 +427,9 @@ fn the_files_of_a_deleted_topic_go_over_turns_and_its_name_can_be_taken_meanwhil
             assert_eq!(dirs(&rig), 0);
         }
     }
-    assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+    rig.delete("a");
     rig.create("b", partitions, &[]);
-    assert!(matches!(rig.reply(&Request::Delete(b"b")), Response::Done));
+    rig.delete("b");
     let rig = rig.restarted();
     assert_eq!(
         rig.files("/data/topics", ""),
@@ -503,8 +440,7 @@ fn the_files_of_a_deleted_topic_go_over_turns_and_its_name_can_be_taken_meanwhil
 
 #[test]
 fn a_topic_keeps_its_id_until_it_is_deleted() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "t", 1);
     let id = rig.broker.store().topic_uuid(b"t");
     assert!(id.is_some());
     rig.alter("t", &[("retention.ms", "5")]);
@@ -512,7 +448,7 @@ fn a_topic_keeps_its_id_until_it_is_deleted() {
     assert_eq!(rig.broker.store().topic_uuid(b"t"), id);
     let mut rig = rig.crashed();
     assert_eq!(rig.broker.store().topic_uuid(b"t"), id);
-    assert!(matches!(rig.reply(&Request::Delete(b"t")), Response::Done));
+    rig.delete("t");
     rig.create("t", 1, &[]);
     assert_ne!(rig.broker.store().topic_uuid(b"t"), id);
 }

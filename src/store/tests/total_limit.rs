@@ -1,7 +1,6 @@
 //! `--retention-total-bytes` with the default segment size, check interval and deletion delay.
 
 use super::*;
-use crate::fs::Fs;
 
 const LIMIT: u64 = 4 << 20;
 const VALUE_BYTES: usize = 16 << 10;
@@ -18,6 +17,12 @@ fn put(rig: &mut Rig, target: &str) -> i64 {
     let offset = rig.put_keyed(target, "key", Some(&"x".repeat(VALUE_BYTES)));
     rig.later(Duration::from_millis(5));
     offset
+}
+
+fn put_many(rig: &mut Rig, target: &str, count: usize) {
+    for _ in 0..count {
+        put(rig, target);
+    }
 }
 
 /// Includes the logs that wait for their deletion.
@@ -60,13 +65,7 @@ fn the_limit_holds_within_its_margin_and_keeps_the_newest_records() {
             );
         }
         assert_eq!(rig.offsets("quiet"), [(0, 1, 1)]);
-        assert_eq!(
-            rig.broker
-                .store()
-                .retention()
-                .total_limit_warning(rig.broker.store().logs(),),
-            None
-        );
+        assert_eq!(rig.warning("retention_total"), None);
     }
 }
 
@@ -88,23 +87,13 @@ fn active_segments_stay_and_a_warning_says_why_if_exempt_topics_exceed_the_limit
     let configs = [("cleanup.policy", "compact"), ("segment.bytes", "1GiB")];
     rig.create("state", 1, &configs);
     for topic in ["state", "events"] {
-        for _ in 0..=RECORDS_IN_LIMIT {
-            put(rig, topic);
-        }
+        put_many(rig, topic, RECORDS_IN_LIMIT + 1);
     }
     rig.later(Duration::from_mins(5));
     assert_eq!(rig.segments("state"), [0]);
     assert_eq!(rig.segments("events"), [0]);
-    let warning = rig
-        .broker
-        .store()
-        .retention()
-        .total_limit_warning(rig.broker.store().logs())
-        .unwrap();
-    assert!(
-        warning.contains("use 4.0 MiB; the largest is state"),
-        "{warning}"
-    );
+    let warning = rig.warning("retention_total").unwrap();
+    assert_contains(&warning, "use 4.0 MiB; the largest is state");
 }
 
 #[test]
@@ -117,9 +106,7 @@ fn permanent_topics_are_spared_up_to_a_sixteenth_of_the_limit_together() {
         rig.create(name, 1, &[("retention.ms", "-1")]);
         put(rig, name);
     }
-    for _ in 0..RECORDS_IN_LIMIT * 3 / 2 {
-        put(rig, "busy");
-    }
+    put_many(rig, "busy", RECORDS_IN_LIMIT * 3 / 2);
     assert!(log_bytes_on_disk(rig) <= LIMIT + LIMIT / 32);
     assert_eq!(rig.values("smallest"), ["schema"]);
     let kept = names.iter().filter(|name| rig.offsets(name)[0].1 == 0);
@@ -131,9 +118,7 @@ fn a_large_permanent_topic_raises_a_warning_until_its_first_loss() {
     let rig = &mut rig(FsyncPolicy::Always);
     rig.create("ring", 1, &[("retention.ms", "-1")]);
     for (records, is_warned) in [(190, false), (30, true), (60, false)] {
-        for _ in 0..records {
-            put(rig, "ring");
-        }
+        put_many(rig, "ring", records);
         assert_eq!(rig.warning("retention_permanent").is_some(), is_warned);
     }
     assert_eq!(rig.killed().warning("retention_permanent"), None);
@@ -145,9 +130,7 @@ fn the_remains_of_a_permanent_topic_do_not_displace_a_complete_one() {
     let configs = [("retention.ms", "-1"), ("segment.bytes", "20000")];
     for (topic, records) in [("small", 14), ("large", 40), ("busy", RECORDS_IN_LIMIT * 2)] {
         rig.create(topic, 1, if topic == "busy" { &[] } else { &configs });
-        for _ in 0..records {
-            put(rig, topic);
-        }
+        put_many(rig, topic, records);
     }
     assert!(rig.offsets("large")[0].1 > 30);
     assert_eq!(rig.offsets("small"), [(0, 0, 14)]);
@@ -157,11 +140,9 @@ fn the_remains_of_a_permanent_topic_do_not_displace_a_complete_one() {
 fn a_limit_that_the_disk_cannot_hold_raises_a_warning_once_half_the_room_is_used() {
     for (capacity, fits) in [(LIMIT - (1 << 20), false), (LIMIT * 2, true)] {
         let rig = &mut rig(FsyncPolicy::Never);
-        rig.mem.set_capacity(Some(rig.mem.used_bytes() + capacity));
+        rig.leave_free(capacity);
         for (records, is_half_used) in [(80, false), (30, true), (40, true)] {
-            for _ in 0..records {
-                put(rig, "busy");
-            }
+            put_many(rig, "busy", records);
             let warning = rig.warning("retention_total_room");
             assert_eq!(warning.is_some(), is_half_used && !fits, "{warning:?}");
             assert!(warning.is_none_or(|it| !it.contains("such as")));
@@ -174,9 +155,7 @@ fn a_spared_topic_that_grows_toward_its_share_raises_a_warning_before_it_loses_r
     let rig = &mut rig(FsyncPolicy::Always);
     rig.create("ledger", 1, &[("retention.ms", "-1")]);
     let mut is_warned_after = |topic, records| {
-        for _ in 0..records {
-            put(rig, topic);
-        }
+        put_many(rig, topic, records);
         rig.warning("retention_permanent").is_some()
     };
     assert!(!is_warned_after("ledger", 13), "the broker is nearly empty");
@@ -203,9 +182,7 @@ fn a_topic_that_was_loaded_once_soon_stops_counting_as_growing() {
             let rig = &mut rig(FsyncPolicy::Always);
             let configs = [("retention.ms", "-1"), ("segment.bytes", segment_bytes)];
             rig.create("ledger", 1, &configs);
-            for _ in 0..RECORDS_IN_LIMIT * 2 / 3 {
-                put(rig, "busy");
-            }
+            put_many(rig, "busy", RECORDS_IN_LIMIT * 2 / 3);
             for _ in 0..13 {
                 rig.later(Duration::from_mins(pause_minutes));
                 put(rig, "ledger");
@@ -222,19 +199,13 @@ fn a_topic_that_was_loaded_once_soon_stops_counting_as_growing() {
 fn old_timestamps_do_not_make_a_topic_count_as_growing() {
     let rig = &mut rig(FsyncPolicy::Always);
     rig.create("countries", 1, &[("retention.ms", "-1")]);
-    for _ in 0..RECORDS_IN_LIMIT * 2 / 3 {
-        put(rig, "busy");
-    }
+    put_many(rig, "busy", RECORDS_IN_LIMIT * 2 / 3);
     let value = "x".repeat(13 * VALUE_BYTES);
-    let payload = Payload::Record {
-        timestamp: Some(rig.now().wall_ms - 24 * 3_600_000),
-        key: None,
-        value: Some(value.as_bytes()),
-        headers: &[],
-    };
-    let now = rig.now();
-    let target = target_of("countries");
-    rig.broker.append(target, &payload, now).unwrap();
+    rig.append_at(
+        "countries",
+        rig.now().wall_ms - 24 * 3_600_000,
+        value.as_bytes(),
+    );
     rig.later(Duration::from_mins(1));
     assert!(rig.warning("retention_permanent").is_some());
     rig.later(Duration::from_mins(15));
@@ -246,9 +217,7 @@ fn a_spared_topic_well_within_its_share_raises_no_warning() {
     let rig = &mut rig(FsyncPolicy::Always);
     rig.create("ledger", 1, &[("retention.ms", "-1")]);
     for (topic, records) in [("busy", RECORDS_IN_LIMIT * 2), ("ledger", 12)] {
-        for _ in 0..records {
-            put(rig, topic);
-        }
+        put_many(rig, topic, records);
     }
     assert_eq!(rig.warning("retention_permanent"), None);
 }

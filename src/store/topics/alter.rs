@@ -10,6 +10,7 @@ use crate::store::logs::partition::Partition;
 use crate::store::logs::registry::{FlushRule, TopicId};
 use crate::store::read::tail::Position;
 use crate::store::upkeep::retention::Rules;
+use crate::store::usage::Growth;
 use crate::store::{Handled, Store, errors};
 
 impl Store {
@@ -153,7 +154,7 @@ impl Store {
         for key in topic.partitions.clone() {
             self.upkeep.cleaner.release(key);
             if lowers_limit {
-                self.upkeep.retention.ask(key, Rules::All);
+                self.upkeep.retention.request(key, Rules::All);
             }
             let Some(partition) = self.logs.partitions.existing_mut(key) else {
                 continue;
@@ -206,11 +207,11 @@ impl Store {
                 is_new,
             ));
         }
-        let made = self
+        let created = self
             .logs
             .data_dir
             .make_partitions(&file, from..count, &is_new);
-        let logs = made
+        let logs = created
             .and_then(|()| self.logs.data_dir.sync_root())
             .and_then(|()| self.open_new_logs(&name, from..count, &overrides, now));
         let logs = logs.inspect_err(|_| self.take_back_change(id));
@@ -261,7 +262,10 @@ impl Store {
         let (name, count) = (topic.name.to_string(), topic.partition_count());
         let has_records = self.logs.logs_of(topic).any(|log| log.record_count() > 0);
         if has_records && let Some(topic) = self.logs.topics.get_mut(id) {
-            topic.usage.grown = Some((self.logs.turn_start, from));
+            topic.usage.grown = Some(Growth {
+                at: self.logs.turn_start,
+                partitions_before: from,
+            });
         }
         self.logs.topics.raise_version();
         log::info!("topic={name} has partitions={count}, before {from}");
@@ -330,7 +334,7 @@ impl Store {
         if earliest > before {
             // Who stands below it hears of it; files that hold nothing else go soon.
             self.readers.waiters.wake(key);
-            self.upkeep.retention.ask(key, Rules::LogStart);
+            self.upkeep.retention.request(key, Rules::LogStart);
         }
         Ok(Response::Trimmed { earliest, latest })
     }

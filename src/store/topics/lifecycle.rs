@@ -18,10 +18,10 @@ use crate::storage::data_dir::{
     CreateError, Deletion, PARTITIONS_MAX, TopicFile, TopicUuid, new_topic_id,
 };
 use crate::storage::{Error, Log, LogConfig, StartFrom};
-use crate::store::{Handled, NewTopic, Store, errors};
+use crate::store::{Handled, NewTopic, STATE_CONFIGS, Store, errors};
 
 use super::creations::Creation;
-use crate::configs::{Overrides, check_own_name, is_internal};
+use crate::configs::{Overrides, check_own_name, is_internal, is_state_topic};
 use crate::store::logs::deletions::Removal;
 use crate::store::logs::partitioner::partition_of_all;
 use crate::store::logs::registry::TopicId;
@@ -59,6 +59,20 @@ impl Store {
         let is_sliced = !self.fits_turn(partitions);
         let topic = self.prepare_creation(name, partitions, overrides, now)?;
         Ok(NewTopic { is_sliced, ..topic })
+    }
+
+    /// Plans a topic that nobody has asked for by a request of its own. It gets the default number
+    /// of partitions and these configs, unless it is a state topic.
+    pub(crate) fn plan_default_topic(
+        &mut self,
+        name: &[u8],
+        configs: &[(&str, &str)],
+        now: Now,
+    ) -> Result<NewTopic, RequestError> {
+        if is_state_topic(name) {
+            return self.plan_topic(name, Some(1), &STATE_CONFIGS, now);
+        }
+        self.plan_topic(name, None, configs, now)
     }
 
     /// Checks the limits, and removes the files of an earlier topic with that name.
@@ -343,7 +357,7 @@ impl Store {
         self.delete_slice();
     }
 
-    /// Waits for work beside the loop that makes files in the topic's directories. Where it failed, the deletion removes what there is all the same.
+    /// Waits for work in the background that makes files in the topic's directories. Where it failed, the deletion removes what there is all the same.
     fn settle_logs(&mut self, id: TopicId) {
         let keys = self
             .logs

@@ -7,13 +7,12 @@ pub(super) mod preview;
 
 use crate::api::limits::REPLICA_LIST_BYTES;
 use crate::api::{
-    ConfigSource, ErrorCode, GroupProgress, Now, PartitionFigures, PartitionHealth, PartitionKey,
-    Payload, ProducerDescription, RequestError, Response, Target, TopicInfo, TopicSummary, Traffic,
-    counted, invalid_request,
+    ConfigSource, ErrorCode, Now, PartitionFigures, PartitionHealth, Payload, ProducerDescription,
+    RequestError, Response, Target, TopicInfo, TopicSummary, Traffic, counted, invalid_request,
 };
 use crate::configs::{Overrides, check_own_name, is_state_topic};
 use crate::storage::Log;
-use crate::storage::data_dir::{TopicUuid, random_id};
+use crate::storage::data_dir::TopicUuid;
 use crate::store::logs::admission::ensure_spare;
 use crate::store::logs::partition::Partition;
 use crate::store::logs::registry::Topic;
@@ -149,15 +148,6 @@ impl Store {
         Some(self.logs.topics.named(topic)?.uuid)
     }
 
-    /// Every topic with the number of its partitions.
-    #[cfg(test)]
-    pub(crate) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
-        self.logs
-            .topics
-            .iter()
-            .map(|topic| (&*topic.name, topic.partition_count()))
-    }
-
     /// The partitions from that one on, in the order of topics and numbers, each with the name of its topic.
     pub(crate) fn partitions_from<'a>(
         &'a self,
@@ -274,30 +264,6 @@ impl Store {
         self.check_overrides(&topic.overrides, &overrides)
     }
 
-    pub(crate) fn progress_in(&self, key: PartitionKey, committed: Option<i64>) -> GroupProgress {
-        let log = self.logs.log(key);
-        let (earliest, latest) = log.map_or((0, 0), |log| {
-            (log.log_start_offset(), log.last_stable_offset())
-        });
-        GroupProgress {
-            committed,
-            next: committed.unwrap_or(earliest).max(earliest),
-            latest,
-        }
-    }
-
-    /// An id for a producer that was never given before: 63 random bits.
-    ///
-    /// # Errors
-    /// The system has no random numbers.
-    #[expect(
-        clippy::unused_self,
-        reason = "the coordinator reaches the topics only through the store"
-    )]
-    pub(crate) fn new_producer_id(&self) -> Result<i64, RequestError> {
-        random_id().map_err(|error| errors::of_system(&error))
-    }
-
     /// The largest timestamp of a partition's records; `None` where there are none.
     ///
     /// # Errors
@@ -306,7 +272,7 @@ impl Store {
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<i64>, RequestError> {
-        self.logs.ask_log(target, Log::largest_of_all)
+        self.logs.query_log(target, Log::largest_of_all)
     }
 
     /// The producers that a partition knows, and those with an open transaction in it.

@@ -1,10 +1,17 @@
 //! What a partition would lose under other settings, and what its readers hold.
+//!
+//! Holds are not tracked while clients commit. They are found when retention or a preview is about
+//! to use them, so only partitions with expired records cost anything. The operations take a
+//! function `find` for that, which must call `Groups::find_holds`.
 
 use crate::api::{Now, PartitionKey};
 use crate::storage::cleanup::preview::Losses;
 use crate::storage::{Holds, LogConfig};
 use crate::store::{Partition, Store};
 use crate::util::work::{self, Budget};
+
+/// A preview looks this far ahead, so it needs the holds of records that are about to expire.
+const LOOKAHEAD_MS: i64 = 3_600_000;
 
 impl Store {
     /// Opens the partition's sealed segments. Returns false if the budget ended before the last.
@@ -26,19 +33,52 @@ impl Store {
         Some(losses)
     }
 
+    /// Lets retention continue if it waits for the holds of a partition. Call it before each slice.
+    #[inline]
+    pub(crate) fn supply_holds(&mut self, find: impl FnOnce(&Self, PartitionKey) -> Option<Holds>) {
+        if let Some(key) = self.upkeep.retention.awaits_holds() {
+            self.set_holds(key, find(self, key));
+            self.upkeep.retention.note_holds_found();
+        }
+    }
+
+    /// Call it before a preview. Records that have not expired yet are shown without holds.
+    pub(crate) fn refresh_holds(
+        &mut self,
+        key: PartitionKey,
+        now: Now,
+        find: impl FnOnce(&Self, PartitionKey) -> Option<Holds>,
+    ) {
+        let age_ms = LogConfig::default().retention_ms - LOOKAHEAD_MS;
+        let log = self.logs.log(key);
+        let is_old = log.is_some_and(|log| log.retention().has_older(age_ms, now.wall_ms));
+        if is_old && !self.logs.lacks_room_for_holds(key) {
+            self.set_holds(key, find(self, key));
+        } else {
+            self.set_holds(key, Some(Holds::default()));
+        }
+    }
+
+    /// As [`Self::refresh_holds`], for a preview under the current settings.
+    pub(crate) fn refresh_built_in_holds(
+        &mut self,
+        key: PartitionKey,
+        now: Now,
+        find: impl FnOnce(&Self, PartitionKey) -> Option<Holds>,
+    ) {
+        let log = self.logs.log(key);
+        if log.is_some_and(|log| log.config().has_built_in_retention) {
+            self.refresh_holds(key, now, find);
+        }
+    }
+
     /// Tells a log what its groups and queues still need. `None` holds everything.
-    pub(crate) fn set_holds(&mut self, key: PartitionKey, holds: Option<Holds>) {
+    fn set_holds(&mut self, key: PartitionKey, holds: Option<Holds>) {
         if let Some(Partition { log, .. }) = self.logs.partitions.get_mut(key) {
             log.holds = holds.map_or(Holds::ALL, |holds| Holds {
                 unfinished: holds.unfinished.map(|offset| log.skip_markers(offset)),
                 of_present: holds.of_present.map(|offset| log.skip_markers(offset)),
             });
         }
-    }
-
-    /// As [`Self::set_holds`], for the partition at which retention waits, which then continues.
-    pub(crate) fn supply_holds(&mut self, key: PartitionKey, holds: Option<Holds>) {
-        self.set_holds(key, holds);
-        self.upkeep.retention.note_holds_found();
     }
 }

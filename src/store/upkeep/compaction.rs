@@ -88,7 +88,8 @@ enum State {
 /// A partition that is due. Those that may find room rank first, and among them the dirtiest.
 #[derive(Debug, Clone, Copy)]
 struct Candidate {
-    rank: (bool, f64),
+    may_fit: bool,
+    dirty_ratio: f64,
     key: PartitionKey,
 }
 
@@ -214,7 +215,7 @@ impl Cleaner {
                 self.ranking.reverse();
                 // The bits of a positive float are in the order of its value.
                 self.ranking
-                    .order_by_key(|it| (it.rank.0, it.rank.1.to_bits()));
+                    .order_by_key(|it| (it.may_fit, it.dirty_ratio.to_bits()));
                 return self.begin_round(logs, started);
             };
             let candidate = self.candidate(logs, key, started);
@@ -241,9 +242,11 @@ impl Cleaner {
         }
         match logs.partitions.get_mut(key)?.log.dirtiness(now.wall_ms) {
             Ok(Some(found)) if found.is_due => {
-                let may_fit = !is_postponed && !self.starved.contains(&key);
-                let rank = (may_fit, found.ratio);
-                return Some(Candidate { rank, key });
+                return Some(Candidate {
+                    may_fit: !is_postponed && !self.starved.contains(&key),
+                    dirty_ratio: found.ratio,
+                    key,
+                });
             }
             // The round that found no room is no longer needed.
             Ok(_) => drop(self.starved.remove(&key)),

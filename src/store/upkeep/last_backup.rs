@@ -21,7 +21,7 @@ impl Logs {
 
     /// The time up to which all continuous backups have stored their points, apart from those that
     /// have stopped or fallen behind.
-    pub(crate) fn running_backup_ms(&self, now: Now) -> Option<i64> {
+    pub(in crate::store) fn running_backup_ms(&self, now: Now) -> Option<i64> {
         let results = self.backup_results(Kind::Continuous).current(now.wall_ms);
         let times = results.iter().filter_map(|(_, last)| running_ms(last, now));
         times.min()

@@ -131,12 +131,14 @@ impl Store {
         if due.is_none_or(|due| due > started) {
             return;
         }
-        let beside = self.logs.removals.files.work(&self.logs.fs, started);
+        let background = self.logs.removals.files.work(&self.logs.fs, started);
         let now = clock.now().mono;
         if now.saturating_sub(self.logs.last_heard) < BUSY_TIME
             && !self.upkeep.retention.delays_appends()
         {
-            let took = now.saturating_sub(started).max(beside.unwrap_or_default());
+            let took = now
+                .saturating_sub(started)
+                .max(background.unwrap_or_default());
             let rest = took.saturating_mul(RESTS);
             self.logs.removals.files.rest(now.saturating_add(rest));
         }

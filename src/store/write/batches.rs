@@ -219,7 +219,7 @@ impl Store {
             .ok_or_else(errors::topic_is_gone)?;
         let layout = partition.log.config().record_version;
         let head = announced(topic, layout, count, batch)?;
-        let bytes_max = self.unpacked_bytes_max();
+        let bytes_max = self.decompressed_bytes_max();
         let Some(partition) = self.logs.partitions.existing_mut(key) else {
             return Err(errors::topic_is_gone());
         };
@@ -228,10 +228,10 @@ impl Store {
             log.append_encoded(batch, &head, now.wall_ms)
                 .map(|placed| (placed.first_offset, placed.last_offset))
         } else {
-            let unpacked = self.logs.context.look_into(batch, bytes_max, |records| {
+            let decompressed = self.logs.context.look_into(batch, bytes_max, |records| {
                 log.append_batch(each(records)?, now.wall_ms)
             });
-            unpacked.and_then(|appended| appended)
+            decompressed.and_then(|appended| appended)
         };
         match appended {
             Ok((first_offset, last_offset)) => {
@@ -257,7 +257,7 @@ impl Store {
         } else {
             let check = |record: Record<'_>| config.check_record(&record, now.wall_ms).map(drop);
             context
-                .look_into(batch, self.unpacked_bytes_max(), |records| {
+                .look_into(batch, self.decompressed_bytes_max(), |records| {
                     each(records)?.try_for_each(check)
                 })
                 .flatten()
@@ -266,7 +266,7 @@ impl Store {
     }
 
     /// What a batch may unpack to where its records are stored one by one: as much as a BATCH of them has.
-    pub(super) fn unpacked_bytes_max(&self) -> usize {
+    pub(super) fn decompressed_bytes_max(&self) -> usize {
         usize::try_from(self.logs.settings.max_batch_bytes).unwrap_or(usize::MAX)
     }
 }

@@ -29,8 +29,6 @@ pub(in crate::store) struct Durability {
     pub(in crate::store) due: Deadlines<PartitionKey>,
     /// The first failure of a state log since the coordinators loaded their state.
     pub(in crate::store) state_failure: Option<StateFailure>,
-    /// Whether startup could not read the offsets and members of groups, and no reload has read them since.
-    pub(in crate::store) are_groups_unloaded: bool,
     /// Whether a stored offset may lie beyond the end of its log. No log may grow then: the next load would find the offset inside the
     /// log, and its group would skip the new records below it.
     pub(in crate::store) has_unstored_rewinds: bool,

@@ -269,7 +269,7 @@ impl Store {
     }
 
     /// Whether the partition must be synced before its appends are acknowledged: otherwise a power cut could tear a transaction that commits later.
-    pub(crate) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
+    pub(super) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
         // Under `never` too, a failed log may lose a marker when it reopens.
         let is_never = self.logs.settings.fsync == FsyncPolicy::Never;
         self.logs

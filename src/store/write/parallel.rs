@@ -22,7 +22,11 @@ pub(super) struct Syncs {
 
 impl Store {
     /// Syncs and publishes the first partition, and as many following ones as can be synced with it. Returns their number.
-    pub(crate) fn sync_first(&mut self, keys: &[PartitionKey], clock: &dyn Clock) -> usize {
+    pub(in crate::store) fn sync_first(
+        &mut self,
+        keys: &[PartitionKey],
+        clock: &dyn Clock,
+    ) -> usize {
         let logs = keys.iter().take(PARALLEL_SYNCS_MAX);
         let logs = logs.map_while(|&key| {
             self.logs

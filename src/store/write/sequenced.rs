@@ -51,7 +51,7 @@ impl Store {
         if let Payload::Encoded { count, bytes } = *payload {
             announced(self.logs.place(route.key).0, Layout::V3, count, bytes)?;
         }
-        let (bytes_max, now_ms) = (self.unpacked_bytes_max(), now.wall_ms);
+        let (bytes_max, now_ms) = (self.decompressed_bytes_max(), now.wall_ms);
         let partition = self.logs.partitions.existing_mut(route.key);
         let partition = partition.ok_or_else(errors::topic_is_gone)?;
         let log = &mut partition.log;

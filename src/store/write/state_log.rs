@@ -4,8 +4,8 @@
 //! reports a failure after the flush. It never undoes or retries a change: `suspension` is the only way out of a failure.
 
 use super::durability::StateFailure;
-use crate::api::{HeartbeatFault, Now, PartitionKey, Payload, RequestError};
-use crate::auth::OFFSETS_TOPIC;
+use crate::api::{ErrorCode, Now, PartitionKey, Payload, RequestError, Run};
+
 use crate::configs::Overrides;
 use crate::record::{Records, StoredRecord};
 use crate::storage::{Error, FsyncPolicy, Log};
@@ -27,20 +27,26 @@ pub(crate) struct StateLog {
     pub(crate) unused_key: &'static [u8],
 }
 
-impl Store {
-    /// Puts a record into the log's write buffer, and returns the offset after it. A value of `None` is a tombstone.
-    pub(crate) fn append_state(
-        &mut self,
-        log: StateLog,
-        key: &[u8],
-        value: Option<&[u8]>,
-        now: Now,
-    ) -> Result<i64, RequestError> {
-        self.append_state_with_headers(log, key, value, &[], now)
-    }
+impl StateLog {
+    /// For [`Store::sync_state`]: all records.
+    pub(crate) const END: i64 = i64::MAX;
+}
 
-    /// The same with a block of headers.
-    pub(crate) fn append_state_with_headers(
+/// What a replay has found besides the records.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StateBounds {
+    /// Where the last damage begins.
+    pub(crate) damaged_offset: Option<i64>,
+    /// Compaction has removed the outdated records below this offset.
+    pub(crate) cleaned_end: i64,
+    /// The offset that the next record will get.
+    pub(crate) end_offset: i64,
+}
+
+impl Store {
+    /// Puts a record into the log's write buffer, and returns the offset after it. A value of `None`
+    /// is a tombstone, and `headers` is a header block or empty.
+    pub(crate) fn append_state(
         &mut self,
         log: StateLog,
         key: &[u8],
@@ -82,6 +88,7 @@ impl Store {
         now: Now,
     ) -> Result<(), RequestError> {
         self.logs.check_state_logs()?;
+        let end_offset = end_offset.min(self.state_log(log).map_or(0, Log::log_end_offset));
         self.state_partition(log)
             .map_or(Ok(()), |key| self.sync_partition(key, end_offset, now))
             .map_err(|error| self.logs.durability.fail_state(log.topic, error))
@@ -103,11 +110,22 @@ impl Store {
             self.publish(key);
             return self.logs.check_state_logs();
         }
-        self.sync_state(log, self.state_end_offset(log), clock.now())
+        self.sync_state(log, StateLog::END, clock.now())
+    }
+
+    /// Makes a dead letter durable now, whatever the fsync policy. Returns false if a failed write
+    /// has dropped it before the sync.
+    pub(crate) fn sync_dead_letter(&mut self, run: &Run, now: Now) -> Result<bool, RequestError> {
+        let synced = self.sync_partition(run.key, run.first_offset + 1, now);
+        let log = self.logs.log(run.key);
+        if log.is_some_and(|log| log.durable_offset() > run.first_offset) {
+            return Ok(true);
+        }
+        synced.map(|()| false)
     }
 
     /// Makes the records of any partition durable below `end_offset`.
-    pub(crate) fn sync_partition(
+    fn sync_partition(
         &mut self,
         key: PartitionKey,
         end_offset: i64,
@@ -132,21 +150,16 @@ impl Store {
     }
 
     /// The partition that takes the log's appends, if the topic exists.
-    pub(crate) fn state_partition(&self, log: StateLog) -> Option<PartitionKey> {
+    fn state_partition(&self, log: StateLog) -> Option<PartitionKey> {
         self.logs.partition_key(log.topic, 0)
     }
 
-    pub(crate) fn state_log(&self, log: StateLog) -> Option<&Log> {
+    fn state_log(&self, log: StateLog) -> Option<&Log> {
         self.logs.log(self.state_partition(log)?)
     }
 
-    /// The offset that the next record will get.
-    pub(crate) fn state_end_offset(&self, log: StateLog) -> i64 {
-        self.state_log(log).map_or(0, Log::log_end_offset)
-    }
-
     /// Fails with `STORAGE` if startup could not open or replay the log.
-    pub(in crate::store) fn check_state(&self, topic: &str) -> Result<(), RequestError> {
+    pub(crate) fn check_state(&self, topic: &str) -> Result<(), RequestError> {
         self.logs.check_served(topic.as_bytes())?;
         let log = self
             .logs
@@ -157,12 +170,11 @@ impl Store {
     }
 
     /// Passes every record to `apply`, oldest first. Corrupt ranges are logged and skipped.
-    /// Returns where the last of them begins.
     pub(crate) fn replay_state(
         &mut self,
         log: StateLog,
         mut apply: impl FnMut(&Self, &StoredRecord<'_>),
-    ) -> Result<Option<i64>, Error> {
+    ) -> Result<StateBounds, Error> {
         let keys = self.logs.partition_keys(log.topic).to_vec();
         let mut damaged_offset = None;
         for key in keys {
@@ -204,7 +216,12 @@ impl Store {
                 offset = next;
             }
         }
-        Ok(damaged_offset)
+        let log = self.state_log(log);
+        Ok(StateBounds {
+            damaged_offset,
+            cleaned_end: log.map_or(0, Log::cleaned_end),
+            end_offset: log.map_or(0, Log::log_end_offset),
+        })
     }
 }
 
@@ -242,8 +259,19 @@ impl Store {
     }
 
     /// Clears the failure if all these logs can be written and synced. What a reload then reads is
-    /// durable.
-    pub(crate) fn retry_state(&mut self, logs: &[StateLog], now: Now) -> Result<(), RequestError> {
+    /// durable. If a transaction `is_ending` on a full disk, it gets the spare space.
+    pub(crate) fn retry_state(
+        &mut self,
+        logs: &[StateLog],
+        is_ending: bool,
+        now: Now,
+        clock: &dyn Clock,
+    ) -> Result<(), RequestError> {
+        self.logs.check_owner(now)?;
+        let error = self.logs.state_error();
+        if is_ending && error.is_some_and(|error| error.code == ErrorCode::DiskFull) {
+            self.release_spare();
+        }
         // Reopening such a log drops its unsynced markers, and nothing would write them again.
         let mut all = self.logs.partitions.iter().map(|found| &found.log);
         if all.any(|log| log.is_full() && log.has_unsynced_transaction()) {
@@ -255,10 +283,11 @@ impl Store {
             self.check_state(log.topic)
                 .map_err(|error| self.fail_state(log.topic, error))?;
             if self.state_partition(log).is_some() || failed.as_deref() == Some(log.topic) {
-                let end = self.append_state(log, log.unused_key, None, now)?;
+                let end = self.append_state(log, log.unused_key, None, &[], now)?;
                 self.sync_state(log, end, now)?;
             }
         }
+        self.read_clock(clock);
         Ok(())
     }
 
@@ -266,43 +295,6 @@ impl Store {
     /// turn.
     pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&RequestError> {
         self.logs.state_error().filter(|_| ticket.awaits_flush)
-    }
-
-    /// Fails with `STORAGE` while the committed offsets are unknown. A group that is taken for a
-    /// new one misses records, or gets them again.
-    pub(crate) fn check_commits(&self) -> Result<(), RequestError> {
-        if self.are_groups_unloaded() {
-            self.check_state(OFFSETS_TOPIC)?;
-            self.logs.check_state_logs()?;
-        }
-        Ok(())
-    }
-
-    /// As [`Self::check_commits`], with the code on which group members retry.
-    pub(crate) fn check_members(&self) -> Result<(), RequestError> {
-        self.check_commits()
-            .map_err(|error| RequestError::new(HeartbeatFault::Unavailable, error.message))
-    }
-
-    /// A load skips damaged records, and cannot tell whose they were.
-    pub(crate) fn damaged_offsets_warning(&self) -> Option<String> {
-        let log = self.logs.log(self.logs.partition_key(OFFSETS_TOPIC, 0)?)?;
-        (log.is_damaged() && !log.is_offline()).then(|| {
-            format!(
-                "{OFFSETS_TOPIC} is damaged, so groups and queues may have lost their position, and \
-                 may skip or repeat records. `mini-broker repair DIR --from BACKUP` previews the \
-                 repair, whose report names them and the resets that they need"
-            )
-        })
-    }
-
-    /// Whether startup could not read the groups, and no reload has read them since.
-    pub(crate) fn are_groups_unloaded(&self) -> bool {
-        self.logs.durability.are_groups_unloaded
-    }
-
-    pub(crate) fn set_groups_unloaded(&mut self, is_unloaded: bool) {
-        self.logs.durability.are_groups_unloaded = is_unloaded;
     }
 
     /// No log may grow while a stored offset may lie beyond the end of its log.

@@ -48,7 +48,7 @@ impl SyncRounds {
 }
 
 impl Store {
-    /// SYNC: the connection waits for the round that begins with the next flush, or for the one behind that which is under way.
+    /// SYNC: the connection waits for the round that begins with the next flush, or for the one after that which is under way.
     pub(in crate::store) fn park_sync(&mut self, connection: ConnectionId) {
         let rounds = &mut self.logs.durability.rounds;
         let round = rounds.over + 1 + u64::from(rounds.round.is_some());

@@ -3,7 +3,7 @@
 
 use super::batches::announced;
 use super::route::Route;
-use crate::api::{Now, PartitionKey, Payload, RequestError, Run};
+use crate::api::{ErrorCode, Now, PartitionKey, Payload, RequestError, Run};
 use crate::format::Layout;
 use crate::format::batch::set_transactional;
 use crate::record::{PlainRecord, ProducerEpoch, Record, TxnOutcome};
@@ -99,8 +99,16 @@ impl Store {
     }
 
     /// Stores the transactional records of these partitions now, as a decision requires. A failure
-    /// shows in their verdicts.
-    pub(crate) fn store_transactional(&mut self, keys: &[PartitionKey], clock: &dyn Clock) {
+    /// shows in their verdicts. If the last attempt found the disk full, it gets the spare space.
+    pub(crate) fn store_transactional(
+        &mut self,
+        keys: &[PartitionKey],
+        was_disk_full: bool,
+        clock: &dyn Clock,
+    ) {
+        if was_disk_full {
+            self.release_spare();
+        }
         let mut dirty = keys.to_vec();
         dirty.retain(|&key| {
             let found = self.logs.partitions.get(key);
@@ -121,21 +129,37 @@ impl Store {
         }
     }
 
-    /// Ends a producer's transaction in one partition. The decision must be stored already, and the
-    /// next flush stores the marker.
+    /// Lets a transaction end on a full disk. While it is open, it holds back retention, which would
+    /// make room.
+    pub(super) fn release_spare(&self) {
+        if let Err(error) = self.logs.context.checkpoints.remove_spare() {
+            log::debug!("{error}");
+        }
+    }
+
+    /// Ends a producer's transaction in one partition, unless it has ended there. The decision must
+    /// be stored already, and the next flush stores the marker.
     pub(crate) fn append_marker(
         &mut self,
         key: PartitionKey,
         producer: ProducerEpoch,
+        marker_epoch: i16,
         outcome: TxnOutcome,
         now: Now,
     ) -> Result<(), RequestError> {
+        if !self.lacks_marker(key, producer) {
+            return Ok(());
+        }
         // For the write, which the markers of a partition share.
         let found = self.logs.partitions.get(key);
         let is_shared = found.is_some_and(|found| found.unflushed.is_some());
         work::charge(if is_shared { work::CALL } else { work::FILE });
         let log = &mut self.add_to_flush(key)?.log;
-        let appended = log.append_marker(producer, outcome, now.wall_ms);
+        let marker = ProducerEpoch {
+            epoch: marker_epoch,
+            ..producer
+        };
+        let appended = log.append_marker(marker, outcome, now.wall_ms);
         appended.map_err(|error| self.refuse_append(key, &error))
     }
 
@@ -149,8 +173,24 @@ impl Store {
         }
     }
 
+    /// Fails unless the producer's transaction has ended in this partition, and its marker is stored.
+    pub(crate) fn check_marker(
+        &self,
+        key: PartitionKey,
+        producer: ProducerEpoch,
+    ) -> Result<(), RequestError> {
+        if !self.lacks_marker(key, producer) && !self.has_unsynced_transaction(key) {
+            return Ok(());
+        }
+        let (topic, number) = self.logs.place(key);
+        let cause = self.logs.partitions.verdict(key).error.as_ref();
+        let code = cause.map_or(ErrorCode::Storage.into(), |error| error.code);
+        let message = format!("its marker in {topic}/{number} is not stored");
+        Err(RequestError::new(code, message))
+    }
+
     /// Nothing is known about an offline partition, so it may lack one.
-    pub(crate) fn lacks_marker(&self, key: PartitionKey, producer: ProducerEpoch) -> bool {
+    fn lacks_marker(&self, key: PartitionKey, producer: ProducerEpoch) -> bool {
         let log = self.logs.log(key);
         log.is_some_and(|log| log.is_offline() || log.lacks_marker(producer))
     }

@@ -7,7 +7,7 @@ use super::{TopicPlan, effects};
 use crate::api::plan::Guard;
 use crate::api::{Request, RequestError, Response, counted};
 use crate::auth::{Operation, Resource};
-use crate::broker::plan::{Mode, Refusal};
+use crate::broker::plan::{Mode, PlanRefusal};
 use crate::broker::{Caller, Handled};
 use crate::configs::{DEFAULT, InForce, Overrides, config_flag, is_state_topic};
 use crate::util::work::Budget;
@@ -213,7 +213,12 @@ fn plan_growth(
     plan.effects.push(warning);
 }
 
-fn stale_keys(topic: &str, count: u32, configs: &[(&str, &str)], was_compacted: bool) -> Refusal {
+fn stale_keys(
+    topic: &str,
+    count: u32,
+    configs: &[(&str, &str)],
+    was_compacted: bool,
+) -> PlanRefusal {
     let state = if was_compacted { "is" } else { "would be" };
     let flags = configs
         .iter()
@@ -226,5 +231,5 @@ fn stale_keys(topic: &str, count: u32, configs: &[(&str, &str)], was_compacted: 
          --partitions {count}{flags}`, and `mini-broker consume {topic} --json | mini-broker \
          produce NEW --json --partitioner NAME` with the partitioner of its producers"
     );
-    Refusal::new(Guard::MovesKeys, message)
+    PlanRefusal::new(Guard::MovesKeys, message)
 }

@@ -7,7 +7,7 @@
 use super::TopicPlan;
 use crate::api::plan::Guard;
 use crate::api::{RequestError, counted, invalid_request, quoted};
-use crate::broker::plan::Refusal;
+use crate::broker::plan::PlanRefusal;
 use crate::util::hash::hash;
 
 /// A token lists so many readers one by one, and only the sum of the others. A listed one may
@@ -50,7 +50,7 @@ pub(super) fn check(
     token: &str,
     plan: &TopicPlan,
     is_trim: bool,
-) -> Result<Option<Refusal>, RequestError> {
+) -> Result<Option<PlanRefusal>, RequestError> {
     let words = token.split('-').map(|it| u64::from_str_radix(it, 16));
     let shown = words.collect::<Result<Vec<_>, _>>().unwrap_or_default();
     let shown = shown.split_first_chunk::<4>();
@@ -84,11 +84,11 @@ pub(super) fn check(
     })
 }
 
-pub(super) fn replaced_topic(plan: &TopicPlan) -> Refusal {
+pub(super) fn replaced_topic(plan: &TopicPlan) -> PlanRefusal {
     outdated(&format!("{} is now another topic of that name", plan.topic))
 }
 
-fn outdated(reason: &str) -> Refusal {
+fn outdated(reason: &str) -> PlanRefusal {
     let message = format!("the plan is out of date: {reason}; preview the change again");
-    Refusal::new(Guard::PlanChanged, message)
+    PlanRefusal::new(Guard::PlanChanged, message)
 }

@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::task::Poll;
 
-use super::{Mode, Refusal};
+use super::{Mode, PlanRefusal};
 use crate::api::topic_change::{TopicAction, TopicRequest};
 use crate::api::{Request, RequestError, ResourceType};
 use crate::auth::{Operation, Resource};
@@ -58,7 +58,7 @@ pub(crate) struct TopicPlan {
     pub(crate) effects: Vec<String>,
     /// What a user should learn even without a preview.
     warnings: Vec<String>,
-    pub(crate) refusal: Option<Refusal>,
+    pub(crate) refusal: Option<PlanRefusal>,
 }
 
 impl TopicPlan {

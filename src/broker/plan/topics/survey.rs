@@ -8,7 +8,7 @@ use crate::api::plan::Guard;
 use crate::api::{RequestError, Target, counted};
 use crate::auth::{Operation, Resource, shell_command};
 use crate::broker::Caller;
-use crate::broker::plan::Refusal;
+use crate::broker::plan::PlanRefusal;
 use crate::configs::InForce;
 use crate::storage::LogConfig;
 use crate::storage::cleanup::preview::Losses;
@@ -116,7 +116,7 @@ impl Survey {
     }
 
     /// It names the topic, and counts its records, only for a caller that may describe it.
-    pub(super) fn refusal(&self, caller: &Caller<'_>) -> Option<Refusal> {
+    pub(super) fn refusal(&self, caller: &Caller<'_>) -> Option<PlanRefusal> {
         if self.unprotected == 0 {
             return None;
         }
@@ -133,7 +133,7 @@ impl Survey {
              all records, set retention.ms=-1. Only force deletes them, which `{}` previews",
             shell_command(&command, topic.unwrap_or("TOPIC").as_bytes())
         );
-        Some(Refusal::new(Guard::DeletesRecords, message))
+        Some(PlanRefusal::new(Guard::DeletesRecords, message))
     }
 
     pub(super) fn add_to(&mut self, plan: &mut TopicPlan) {

@@ -87,7 +87,7 @@ fn split_keys(case: &Case<'_>) -> Option<Finding> {
     let keys = &case.sample.keys;
     let split: Vec<&Key> = keys.iter().filter(|key| key.partitions.len() > 1).collect();
     let example = split.first()?;
-    let recorded_before = case.topic.usage.grown.map(|(_, before)| before);
+    let recorded_before = case.topic.usage.grown.map(|it| it.partitions_before);
     let (is_mistake, reason, advice) =
         split_reason(&split, case.topic.partition_count(), recorded_before);
     let text = format!(
@@ -184,7 +184,8 @@ fn stable_keys(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn grown(case: &Case<'_>) -> Option<Finding> {
-    let (at, before) = case.topic.usage.grown?;
+    let growth = case.topic.usage.grown?;
+    let (at, before) = (growth.at, growth.partitions_before);
     let text = format!(
         "Partitions were added {}, from {before} to {}. That sends many keys to another partition than their older records. Clients use the new partitions only after they refresh their metadata (metadata.max.age.ms).",
         case.ago(at),

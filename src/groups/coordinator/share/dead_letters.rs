@@ -20,7 +20,7 @@ use crate::util::work;
 use crate::util::work::Budget;
 
 /// A new dead-letter topic must keep every record with its headers, whatever the broker's defaults.
-pub(super) const TOPIC_CONFIGS: [(&str, &str); 2] =
+pub(crate) const DEAD_LETTER_CONFIGS: [(&str, &str); 2] =
     [("cleanup.policy", "delete"), ("record.version", "3")];
 
 /// The records that are copied between two checks of the work budget.
@@ -35,6 +35,15 @@ struct Copied {
 }
 
 type Copies = Vec<Copied>;
+
+/// Consecutive jobs of a partition that have failed in the same way.
+struct FailedJobs<'a> {
+    id: ShareId,
+    source: &'a SharePartition,
+    offsets: Range<i64>,
+    deliveries: u16,
+    reason: &'a [u8],
+}
 
 impl Coordinator<'_> {
     /// Checks the name that a group is being given for its dead letters. A group that has a name
@@ -84,7 +93,11 @@ impl Coordinator<'_> {
         match first.and_then(|key| self.store.logs().log(key)) {
             Some(log) => check_keeps_dead_letters(topic, log.config()),
             None if creates && !self.store.is_being_created(topic.as_bytes()) => {
-                self.create_aside(topic.as_bytes(), &TOPIC_CONFIGS, now)
+                let name = topic.as_bytes();
+                let planned = self
+                    .store
+                    .plan_default_topic(name, &DEAD_LETTER_CONFIGS, now)?;
+                self.create_topic(planned, None, now).map(drop)
             }
             None => Ok(()),
         }
@@ -110,13 +123,14 @@ impl Coordinator<'_> {
                 .dead_letter_topic(&source.group)
                 .is_some()
             {
-                self.try_copy(
-                    (id, &source),
+                let jobs = FailedJobs {
+                    id,
+                    source: &source,
                     offsets,
-                    (deliveries, &reason),
-                    &mut copies,
-                    now,
-                );
+                    deliveries,
+                    reason: &reason,
+                };
+                self.try_copy(&jobs, &mut copies, now);
                 continue;
             }
             log::warn!(
@@ -139,20 +153,13 @@ impl Coordinator<'_> {
             self.move_kept(id, offset, &mut copies, now);
         }
         for Copied { id, offset, run } in copies {
-            let synced = self
-                .store
-                .sync_partition(run.key, run.first_offset + 1, now);
-            // A failed write may have dropped the copy before the sync.
-            if self
-                .store
-                .logs()
-                .log(run.key)
-                .is_some_and(|log| log.durable_offset() > run.first_offset)
-            {
-                self.groups.shares.counters.dead_lettered += 1;
-                self.groups.shares.finish(id, offset..offset + 1);
-            } else if let Err(error) = synced {
-                self.warn_uncopied(id, &(offset..offset + 1), &error, now);
+            match self.store.sync_dead_letter(&run, now) {
+                Ok(true) => {
+                    self.groups.shares.counters.dead_lettered += 1;
+                    self.groups.shares.finish(id, offset..offset + 1);
+                }
+                Ok(false) => {}
+                Err(error) => self.warn_uncopied(id, &(offset..offset + 1), &error, now),
             }
         }
     }
@@ -171,36 +178,28 @@ impl Coordinator<'_> {
         let first = first.map(|(offsets, failure)| (offsets, failure.clone()));
         let next = first.and_then(|(Range { start, end }, failure)| {
             let end = end.min(start.saturating_add(STEP_RECORDS));
-            let reason = failure.reason.as_deref().unwrap_or(FORGOTTEN_REASON);
-            self.try_copy(
-                (id, &source),
-                start..end,
-                (failure.deliveries, reason),
-                copies,
-                now,
-            )
-            .then_some(end)
+            let jobs = FailedJobs {
+                id,
+                source: &source,
+                offsets: start..end,
+                deliveries: failure.deliveries,
+                reason: failure.reason.as_deref().unwrap_or(FORGOTTEN_REASON),
+            };
+            self.try_copy(&jobs, copies, now).then_some(end)
         });
         self.groups.shares.continue_move(id, next, now.mono);
     }
 
     /// As [`Self::copy_failed`], but logs the error. Returns whether there was none.
-    fn try_copy(
-        &mut self,
-        source: (ShareId, &SharePartition),
-        offsets: Range<i64>,
-        failure: (u16, &[u8]),
-        copies: &mut Copies,
-        now: Now,
-    ) -> bool {
-        self.copy_failed(source, offsets.clone(), failure, copies, now)
-            .inspect_err(|error| self.warn_uncopied(source.0, &offsets, error, now))
+    fn try_copy(&mut self, jobs: &FailedJobs<'_>, copies: &mut Copies, now: Now) -> bool {
+        self.copy_failed(jobs, copies, now)
+            .inspect_err(|error| self.warn_uncopied(jobs.id, &jobs.offsets, error, now))
             .is_ok()
     }
 
     /// Copies are made on behalf of the user who chose the topic, and stop when that user loses a permission.
     fn check_setter(&self, source: &SharePartition, topic: &str) -> Result<(), RequestError> {
-        let is_missing = self.store.partition_count(topic.as_bytes()).is_none();
+        let is_missing = self.store.topics().named(topic.as_bytes()).is_none();
         let lacking = [(Read, &*source.topic), (Write, topic)]
             .into_iter()
             .chain(is_missing.then_some((Create, topic)))
@@ -219,12 +218,11 @@ impl Coordinator<'_> {
     /// Appends these records to the dead-letter topic. One that is refused does not hold up the others.
     fn copy_failed(
         &mut self,
-        (id, source): (ShareId, &SharePartition),
-        offsets: Range<i64>,
-        (deliveries, reason): (u16, &[u8]),
+        jobs: &FailedJobs<'_>,
         copies: &mut Copies,
         now: Now,
     ) -> Result<(), RequestError> {
+        let FailedJobs { id, source, .. } = *jobs;
         let topic = self.groups.configs.dead_letter_topic(&source.group);
         let topic = topic.ok_or_else(errors::topic_is_gone)?.to_owned();
         self.check_setter(source, &topic)?;
@@ -235,7 +233,7 @@ impl Coordinator<'_> {
             topic: topic.as_bytes(),
             partition: source.number.checked_rem(partitions),
         };
-        let Range { mut start, end } = offsets;
+        let Range { mut start, end } = jobs.offsets;
         while start < end {
             let count = end.abs_diff(start);
             let read = self
@@ -253,7 +251,7 @@ impl Coordinator<'_> {
             for stored in records.take_while(|stored| stored.offset < end) {
                 self.skip_lost(id, start..stored.offset, cause);
                 start = stored.offset + 1;
-                let headers = &headers(source, &stored, deliveries, reason);
+                let headers = &headers(source, &stored, jobs.deliveries, jobs.reason);
                 // With its old timestamp, retention could delete the copy at once.
                 let payload = Payload::Record {
                     timestamp: None,
@@ -297,7 +295,7 @@ impl Coordinator<'_> {
     }
 }
 
-pub(super) fn check_keeps_dead_letters(
+pub(crate) fn check_keeps_dead_letters(
     topic: &str,
     config: &LogConfig,
 ) -> Result<(), RequestError> {

@@ -7,13 +7,14 @@ use crate::api::{Now, RequestError};
 use crate::groups::coordinator::Coordinator;
 use crate::groups::coordinator::offsets_topic::OFFSETS;
 use crate::groups::state::share::spans::ShareId;
+use crate::store::StateLog;
 
 impl Coordinator<'_> {
     /// Appends all outdated pages. It must precede each snapshot or delta of a running queue.
     pub(in crate::groups) fn append_pages(&mut self, now: Now) -> Result<(), RequestError> {
         while let Some((key, value)) = self.groups.shares.next_page_record() {
             match value {
-                Some(value) => drop(self.store.append_state(OFFSETS, &key, Some(&value), now)?),
+                Some(value) => drop(self.append_record(&key, Some(&value), now)?),
                 None => self.append_tombstone(&key, now)?,
             }
         }
@@ -23,8 +24,7 @@ impl Coordinator<'_> {
     /// Makes all changes of kept and offered jobs durable, whatever the fsync policy.
     pub(super) fn sync_pages(&mut self, now: Now) -> Result<(), RequestError> {
         self.append_pages(now)?;
-        let end = self.store.state_end_offset(OFFSETS);
-        self.store.sync_state(OFFSETS, end, now)
+        self.store.sync_state(OFFSETS, StateLog::END, now)
     }
 
     /// Replays or discards the kept jobs within these offsets, durably.

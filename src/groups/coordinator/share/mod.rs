@@ -2,9 +2,8 @@
 
 mod acknowledge;
 mod acquire;
-mod dead_letters;
+pub(in crate::groups) mod dead_letters;
 mod half_closed;
 mod kept;
 pub(in crate::groups) mod offers;
 mod offsets;
-mod placeholder;

@@ -16,6 +16,7 @@ use crate::groups::coordinator::Coordinator;
 use crate::groups::coordinator::offsets_topic::OFFSETS;
 use crate::groups::state::committed::offset_record::{self, Commit, Place};
 use crate::groups::state::metadata::{self, Key};
+use crate::store::StateLog;
 
 /// The tag of a step's record.
 pub(in crate::groups) const TAG: &str = "replay";
@@ -121,8 +122,7 @@ impl Coordinator<'_> {
         self.append_pages(now)?;
         self.append_value(&offset_record::key(place), &value, now)?;
         self.append_tombstone(&metadata::key(&[TAG, queue]), now)?;
-        let end = self.store.state_end_offset(OFFSETS);
-        self.store.sync_state(OFFSETS, end, now)
+        self.store.sync_state(OFFSETS, StateLog::END, now)
     }
 }
 

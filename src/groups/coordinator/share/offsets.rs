@@ -61,7 +61,7 @@ impl Coordinator<'_> {
     /// Whether the name is that of a share group, or free for one.
     fn check_share_group(&self, group: &str) -> Result<(), RequestError> {
         check_name(group.as_bytes())?;
-        self.store.check_commits()?;
+        self.queries().check_commits()?;
         self.groups
             .check_kind(group.as_bytes(), GroupKind::Share)
             .map_err(|message| RequestError::new(ErrorCode::UnknownGroup, message))
@@ -256,7 +256,7 @@ impl Coordinator<'_> {
         let (shares, name) = (&mut self.groups.shares, topic.into());
         for group in shares.groups_in(topic) {
             for key in shares.record_keys(&group, Some(topic)) {
-                self.groups.committed.forgotten.insert(&name, key.into());
+                self.groups.committed.tombstones.insert(&name, key.into());
             }
             shares.remove(&group, Some(topic));
         }
@@ -335,7 +335,7 @@ impl Coordinator<'_> {
                 for key in keys {
                     self.groups
                         .committed
-                        .forgotten
+                        .tombstones
                         .insert(&topic.into(), key.into());
                 }
             } else if let Ok((key, _)) = self.store.logs().find_partition(target)

@@ -16,7 +16,7 @@ use crate::api::{ErrorCode, Now, PartitionKey, RequestError, quoted};
 use crate::groups::coordinator::Coordinator;
 use crate::groups::coordinator::offsets_topic::OFFSETS;
 use crate::groups::transactions::{Decision, MarkerPass};
-use crate::record::{ProducerEpoch, TxnOutcome};
+use crate::record::TxnOutcome;
 
 use crate::util::clock::{Clock, ManualClock};
 
@@ -118,14 +118,10 @@ impl Coordinator<'_> {
             return;
         }
         let last_error = self.transactions.last_error(&settling.id);
-        // An open transaction holds back retention, which would make room.
-        if last_error.is_some_and(|error| error.code == ErrorCode::DiskFull)
-            && let Err(error) = self.store.context().checkpoints.remove_spare()
-        {
-            log::debug!("{error}");
-        }
+        let is_full = last_error.is_some_and(|error| error.code == ErrorCode::DiskFull);
         settling.keys = self.txn_partitions(&settling.id);
-        self.store.store_transactional(&settling.keys, clock);
+        self.store
+            .store_transactional(&settling.keys, is_full, clock);
     }
 
     /// The partitions of an id's transaction that still exist.
@@ -149,16 +145,16 @@ impl Coordinator<'_> {
         let now = clock.now();
         // Before the records, whose sync they share: an id may be in use again.
         for id in std::mem::take(&mut self.transactions.tombstones) {
-            if self.store.state_partition(STATE).is_some() {
+            if self.store.topics().named(STATE.topic.as_bytes()).is_some() {
                 self.store
-                    .append_state(STATE, &escape(id.as_bytes()), None, now)?;
+                    .append_state(STATE, &escape(id.as_bytes()), None, &[], now)?;
             }
         }
         for (id, value) in &records {
             let (key, txn) = (escape(id.as_bytes()), self.transactions.get(id));
             let headers = txn.map_or_else(Vec::new, |txn| ends::header(self.store.logs(), txn));
             self.store
-                .append_state_with_headers(STATE, &key, Some(value), &headers, now)?;
+                .append_state(STATE, &key, Some(value), &headers, now)?;
         }
         if records.is_empty() {
             return Ok(());
@@ -183,18 +179,19 @@ impl Coordinator<'_> {
         for passes in [passes, new] {
             let budget = Budget::new(self.transactions.marker_work.unwrap_or(usize::MAX));
             for (pass, decision, keys) in passes {
-                let marker = ProducerEpoch {
-                    epoch: decision.marker_epoch,
-                    ..decision.producer
-                };
+                let Decision {
+                    producer,
+                    marker_epoch,
+                    outcome,
+                } = decision;
                 while !budget.is_spent()
                     && let Some(key) = pass.partitions.next()
                 {
                     keys.push(key);
-                    if self.store.lacks_marker(key, decision.producer)
-                        && let Err(error) =
-                            self.store.append_marker(key, marker, decision.outcome, now)
-                    {
+                    let appended =
+                        self.store
+                            .append_marker(key, producer, marker_epoch, outcome, now);
+                    if let Err(error) = appended {
                         pass.error.get_or_insert(error);
                     }
                 }
@@ -275,19 +272,8 @@ impl Coordinator<'_> {
         let Some(decision) = settling.decision else {
             return Ok(());
         };
-        let Some(&key) = settling.keys.iter().find(|&&key| {
-            self.store.lacks_marker(key, decision.producer)
-                || self.store.has_unsynced_transaction(key)
-        }) else {
-            return Ok(());
-        };
-        let (topic, number) = self.store.logs().place(key);
-        let cause = self.store.partitions().verdict(key).error.as_ref();
-        let code = cause.map_or(ErrorCode::Storage.into(), |error| error.code);
-        Err(RequestError::new(
-            code,
-            format!("its marker in {topic}/{number} is not stored"),
-        ))
+        let mut keys = settling.keys.iter();
+        keys.try_for_each(|&key| self.store.check_marker(key, decision.producer))
     }
 
     /// Step 4: drops the staged offsets that this flush committed, or replaced by a plain commit.

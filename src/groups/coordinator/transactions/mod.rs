@@ -15,6 +15,7 @@ use crate::api::{
 use crate::groups::state::committed::offset_record::{Commit, Place};
 use crate::groups::transactions::{Transaction, Transactions, generated_id};
 use crate::record::{Isolation, ProducerEpoch};
+use crate::storage::data_dir::random_id;
 use crate::store::{PreviousTransaction, StateLog, Store, errors};
 
 /// The state of each transactional id, keyed by the escaped id.
@@ -34,18 +35,17 @@ pub(super) const STATE: StateLog = StateLog {
 /// The timeout of `TXN BEGIN`, unless `transaction.max.timeout.ms` is lower.
 const DEFAULT_TIMEOUT_MS: i64 = 60_000;
 
+/// A producer whose id was never given before: 63 random bits.
+pub(crate) fn unused_producer() -> Result<ProducerEpoch, RequestError> {
+    let id = random_id().map_err(|error| errors::of_system(&error))?;
+    Ok(ProducerEpoch { id, epoch: 0 })
+}
+
 impl Coordinator<'_> {
     fn check_writable(&mut self, now: Now) -> Result<(), RequestError> {
         self.store.check_owner(now)?;
         self.store.logs().check_state_logs()?;
         Ok(())
-    }
-
-    fn unused_producer(&self) -> Result<ProducerEpoch, RequestError> {
-        Ok(ProducerEpoch {
-            id: self.store.new_producer_id()?,
-            epoch: 0,
-        })
     }
 
     /// `InitProducerId` with a transactional id.
@@ -59,7 +59,7 @@ impl Coordinator<'_> {
         self.transactions.check_id(id, now)?;
         self.transactions.check_timeout(timeout_ms.into())?;
         self.check_writable(now)?;
-        let unused = self.unused_producer()?;
+        let unused = unused_producer()?;
         self.transactions.init(id, timeout_ms, own, unused, now)
     }
 
@@ -74,7 +74,7 @@ impl Coordinator<'_> {
         if let Some(id) = id {
             self.transactions.check_id(id, now)?;
         }
-        let producer = self.unused_producer()?;
+        let producer = unused_producer()?;
         let id = id.map_or_else(|| generated_id(producer), Into::into);
         let max = self.transactions.max_timeout_ms;
         let timeout_ms = match timeout_ms {
@@ -165,7 +165,7 @@ impl Transactions {
     ) -> Result<(), RequestError> {
         let log = store.logs().log(key).ok_or_else(errors::topic_is_gone)?;
         let (topic, number) = store.logs().place(key);
-        if log.is_offline() || log.has_failed() && store.has_unsynced_transaction(key) {
+        if log.is_offline() || log.has_failed() && log.has_unsynced_transaction() {
             return Err(errors::of_partition(&log.refusal(), topic, number));
         }
         self.add_partition(id, (topic.into(), number), now)

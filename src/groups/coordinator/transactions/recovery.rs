@@ -12,6 +12,7 @@ use crate::groups::coordinator::Coordinator;
 
 use crate::groups::transactions::{Transaction, generated_id};
 use crate::record::{ProducerEpoch, TxnOutcome};
+use crate::store::StateLog;
 
 /// The transactional id of each producer id.
 type Owners = HashMap<i64, Rc<str>>;
@@ -43,8 +44,7 @@ impl Coordinator<'_> {
             let Some(decision) = decision else { continue };
             owners.insert(decision.producer.id, Rc::clone(&id));
             // A transaction begins only after the previous one is complete. Were that one left pending, `adopt` would abort the new batches as orphans.
-            let has_successor =
-                current != decision.producer && writing.contains(&(current.id, current.epoch));
+            let has_successor = current != decision.producer && writing.contains(&current);
             if !has_successor && (has_offsets || lacks_markers || states.before_gap.contains(&id)) {
                 // The decision is stored again first: this start may have failed to sync it.
                 self.transactions.update(&id, now, |_| {});
@@ -107,8 +107,7 @@ impl Coordinator<'_> {
     /// Makes the states of all transactions durable now, whatever the fsync policy.
     pub(crate) fn sync_transactions(&mut self, now: Now) -> Result<(), RequestError> {
         self.store_changed_transactions(now)?;
-        let end = self.store.state_end_offset(STATE);
-        self.store.sync_state(STATE, end, now)
+        self.store.sync_state(STATE, StateLog::END, now)
     }
 
     /// After a power cut under `--fsync never`, a log may know a later epoch than the state does, and would refuse the id's next producers.

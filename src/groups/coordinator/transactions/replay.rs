@@ -12,6 +12,7 @@ use crate::api::{PartitionKey, RequestError, quoted};
 use crate::configs::is_internal;
 use crate::groups::coordinator::Coordinator;
 use crate::groups::transactions::Transaction;
+use crate::record::ProducerEpoch;
 use crate::record::TxnOutcome;
 use crate::storage::{Error, Log};
 use crate::store::Store;
@@ -75,8 +76,7 @@ impl Coordinator<'_> {
                 check_offline_commit(offline, &id, &txn)?;
             }
             let keeps_epoch = txn.has_stale_decision && !txn.is_transient;
-            let may_have_next =
-                keeps_epoch && writing.contains(&(txn.producer.id, txn.producer.epoch));
+            let may_have_next = keeps_epoch && writing.contains(&txn.producer);
             let is_complete = txn.partitions.is_empty() && txn.offsets.is_empty();
             let is_outdated = match last.batches {
                 OpenBatches::Later => true,
@@ -136,7 +136,7 @@ fn last_states(store: &mut Store) -> Result<Replayed, Error> {
     let mut states = HashMap::new();
     // The offsets since the last gap.
     let mut gapless = 0..0;
-    let damaged_offset = store.replay_state(STATE, |store, stored| {
+    let bounds = store.replay_state(STATE, |store, stored| {
         if stored.offset != gapless.end {
             gapless.start = stored.offset;
         }
@@ -165,16 +165,15 @@ fn last_states(store: &mut Store) -> Result<Replayed, Error> {
     })?;
     let mut states: Vec<(Rc<str>, LastState)> = states.into_iter().collect();
     states.order_by(|(a, _), (b, _)| a.cmp(b));
-    let end = store.state_end_offset(STATE);
+    let (end, cleaned_end) = (bounds.end_offset, bounds.cleaned_end);
     let gap_end = if gapless.end < end {
         end
     } else {
         gapless.start
     };
-    let cleaned_end = store.state_log(STATE).map_or(0, Log::cleaned_end);
     Ok(Replayed {
         states,
-        damaged_offset,
+        damaged_offset: bounds.damaged_offset,
         gap_end: if gap_end > cleaned_end { gap_end } else { 0 },
     })
 }
@@ -196,7 +195,7 @@ fn check_outdated_commit(
     store: &Store,
     id: &str,
     txn: &mut Transaction,
-    writing: &HashSet<(i64, i16)>,
+    writing: &HashSet<ProducerEpoch>,
 ) -> Result<(), Error> {
     let Some(commit) = txn.decision.filter(|it| it.outcome == TxnOutcome::Commit) else {
         return Ok(());
@@ -209,7 +208,7 @@ fn check_outdated_commit(
     };
     // An intact partition without its marker shows that no other transaction has begun.
     let may_be_hidden = txn.partitions.iter().all(is_damaged);
-    let is_open = writing.contains(&(commit.producer.id, commit.producer.epoch));
+    let is_open = writing.contains(&commit.producer);
     if is_open && (txn.has_stale_decision || may_be_hidden) {
         let reason = io::Error::other(format!(
             "damage hides whether the open transaction of {} was committed; `mini-broker repair DIR --from BACKUP` previews the repair, which without a backup aborts that transaction",
@@ -236,8 +235,7 @@ fn drop_finished(store: &Store, txn: &mut Transaction) {
                 .logs()
                 .partition_key(topic, *number)
                 .is_some_and(|key| {
-                    store.lacks_marker(key, decision.producer)
-                        || store.has_unsynced_transaction(key)
+                    store.check_marker(key, decision.producer).is_err()
                         || may_hide_batches(store, key)
                 })
     };
@@ -248,9 +246,8 @@ fn drop_finished(store: &Store, txn: &mut Transaction) {
 }
 
 /// The producer ids and epochs that have open transactions in the logs.
-pub(super) fn writing_producers(store: &Store) -> HashSet<(i64, i16)> {
+pub(super) fn writing_producers(store: &Store) -> HashSet<ProducerEpoch> {
     let partitions = store.partitions().iter();
     let open = partitions.flat_map(|found| found.log.open_transactions());
-    open.map(|open| (open.producer.id, open.producer.epoch))
-        .collect()
+    open.map(|open| open.producer).collect()
 }

@@ -60,15 +60,13 @@ pub(crate) fn subscribed(metadata: &[u8]) -> Option<Vec<&str>> {
     take_topics(&mut metadata.get(2..)?)
 }
 
-/// The subscription and the assignment of a member that reads these partitions of one topic.
-pub(in crate::groups::state) fn encode(topic: &str, partitions: &[u32]) -> (Vec<u8>, Vec<u8>) {
-    let mut subscription = vec![0, 0];
-    put_count(&mut subscription, 1);
-    put_topic(&mut subscription, topic);
-    subscription.extend(NO_USER_DATA);
-    let mut assigned = Partitions::new();
-    assigned.insert(topic.into(), partitions.to_vec());
-    (subscription, encode_assignment(&assigned))
+/// The subscription of a member that reads one topic.
+pub(in crate::groups::state) fn encode_subscription(topic: &str) -> Vec<u8> {
+    let mut bytes = vec![0, 0];
+    put_count(&mut bytes, 1);
+    put_topic(&mut bytes, topic);
+    bytes.extend(NO_USER_DATA);
+    bytes
 }
 
 /// An assignment in version 0, which every client reads.
@@ -143,7 +141,8 @@ mod tests {
     #[test]
     fn assignments_have_kafkas_encoding() {
         let bytes = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\x03\0\0\0\x05\xff\xff\xff\xff";
-        let (subscription, assignment) = encode("t", &[3, 5]);
+        let subscription = encode_subscription("t");
+        let assignment = encode_assignment(&Partitions::from([("t".into(), vec![3, 5])]));
         assert_eq!(assignment, bytes);
         assert_eq!(subscribed(&subscription), Some(vec!["t"]));
         let mut seen = Vec::new();

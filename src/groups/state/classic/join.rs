@@ -8,6 +8,7 @@ use super::consumer_protocol::for_each_assigned;
 use super::group::Group;
 use super::members::{Member, Parked, join_bytes};
 use super::{Classic, SESSION_MIN};
+use super::{ParkedMember, SyncProtocol};
 use crate::api::limits::{CLASSIC_GROUP_BYTES, CLASSIC_MEMBERS};
 use crate::api::{
     ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
@@ -128,7 +129,11 @@ impl Classic {
                 member.refuse(&id, GroupFault::UnknownMember, &mut group.answers);
                 member.parked = Some(Parked::Join(connection));
             });
-            self.parked.insert(connection, (Rc::clone(&group.name), id));
+            let sender = ParkedMember {
+                group: Rc::clone(&group.name),
+                id,
+            };
+            self.parked.insert(connection, sender);
             group.complete_joining(false, mono);
         }
         Ok(current)
@@ -143,12 +148,11 @@ impl Classic {
     }
 
     /// A member asks for its share; the leader says what everybody gets. `None`: the answer comes through [`Classic::take_answers`].
-    /// `kind` and `protocol` are what the member believes, where it says so.
     pub(in crate::groups) fn sync(
         &mut self,
         connection: ConnectionId,
         membership: &Membership<'_>,
-        (kind, protocol): (Option<&str>, Option<&str>),
+        protocol: SyncProtocol<'_>,
         assignments: &[(&str, &[u8])],
         mono: Duration,
     ) -> Result<Option<Rc<[u8]>>, GroupFault> {
@@ -156,8 +160,8 @@ impl Classic {
         let group = self.groups.get_mut(membership.group);
         let group = group.ok_or(GroupFault::UnknownMember)?;
         let id = group.renew(membership, mono)?;
-        let is_other = |said: Option<&str>, known: &str| said.is_some_and(|said| said != known);
-        if is_other(kind, &group.kind) || is_other(protocol, &group.protocol) {
+        let is_other = |expected: Option<&str>, known: &str| expected.is_some_and(|it| it != known);
+        if is_other(protocol.kind, &group.kind) || is_other(protocol.name, &group.protocol) {
             return Err(GroupFault::InconsistentProtocol);
         }
         match group.state {
@@ -177,7 +181,11 @@ impl Classic {
             member.refuse(&id, GroupFault::Rebalancing, &mut group.answers);
             member.parked = Some(Parked::Sync(connection));
         });
-        self.parked.insert(connection, (Rc::clone(&group.name), id));
+        let sender = ParkedMember {
+            group: Rc::clone(&group.name),
+            id,
+        };
+        self.parked.insert(connection, sender);
         if *group.leader == *membership.member {
             let shares: HashMap<&str, &[u8]> = assignments.iter().copied().collect();
             group.members.update_all(|id, member| {
@@ -280,7 +288,7 @@ impl Group {
     fn join_again(&mut self, id: &Rc<str>, join: &Join<'_>, mono: Duration) -> Option<Joined> {
         let is_leader = *id == self.leader;
         let mut member = self.members.take(id)?;
-        let is_same = member.says(join);
+        let is_same = member.has_same_protocols(join);
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
         match self.state {
@@ -356,18 +364,18 @@ impl Group {
 
 impl Member {
     /// Whether it says what it said before.
-    fn says(&self, join: &Join<'_>) -> bool {
-        let said = self
+    fn has_same_protocols(&self, join: &Join<'_>) -> bool {
+        let known = self
             .protocols
             .iter()
-            .map(|(name, words)| (&**name, &**words));
-        said.eq(join.protocols.iter().copied())
+            .map(|(name, metadata)| (&**name, &**metadata));
+        known.eq(join.protocols.iter().copied())
     }
 
     fn update(&mut self, join: &Join<'_>, mono: Duration) {
         let protocols = join.protocols.iter();
         self.protocols = protocols
-            .map(|&(name, words)| (name.into(), words.into()))
+            .map(|&(name, metadata)| (name.into(), metadata.into()))
             .collect();
         self.client = join.client.into();
         self.host = join.host.into();

@@ -53,8 +53,8 @@ impl Member {
 
     /// Its metadata for a protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Rc<[u8]> {
-        let said = self.protocols.iter().find(|(name, _)| **name == *protocol);
-        said.map_or_else(|| Rc::from([]), |(_, metadata)| Rc::clone(metadata))
+        let known = self.protocols.iter().find(|(name, _)| **name == *protocol);
+        known.map_or_else(|| Rc::from([]), |(_, metadata)| Rc::clone(metadata))
     }
 
     /// The distinct names of its protocols.

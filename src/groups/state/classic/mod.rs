@@ -41,6 +41,20 @@ const SESSION_MIN: Duration = Duration::from_secs(6);
 /// Longer ones are refused.
 const SESSION_MAX: Duration = Duration::from_mins(30);
 
+/// The protocol type and name that a `SyncGroup` expects. Older versions have neither.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SyncProtocol<'a> {
+    pub(crate) kind: Option<&'a str>,
+    pub(crate) name: Option<&'a str>,
+}
+
+/// The sender of a parked request.
+#[derive(Debug)]
+struct ParkedMember {
+    group: Rc<str>,
+    id: Rc<str>,
+}
+
 /// All groups of this kind. An empty one keeps its protocol type and generation.
 #[derive(Debug, Default)]
 pub(crate) struct Classic {
@@ -49,8 +63,7 @@ pub(crate) struct Classic {
     deadlines: Deadlines<Rc<str>>,
     /// Answers to parked requests.
     answers: group::Answers,
-    /// The group and member of each connection's parked request.
-    parked: HashMap<ConnectionId, (Rc<str>, Rc<str>)>,
+    parked: HashMap<ConnectionId, ParkedMember>,
     /// Makes ids of members differ from those before a restart.
     seed: i64,
     /// How many ids were given out.
@@ -163,7 +176,7 @@ impl Classic {
             Ok(())
         });
         let results = results.collect();
-        self.go_on(group, has_left, false, mono);
+        self.advance(group, has_left, false, mono);
         results
     }
 
@@ -184,25 +197,25 @@ impl Classic {
             && let Ok(id) = group.resolve(id, None)
         {
             group.remove(&id, LeaveReason::Evicted(reason.into()));
-            self.go_on(name, true, false, mono);
+            self.advance(name, true, false, mono);
         }
     }
 
     /// The connection is closed: a request of its that is parked has nobody to answer to.
     pub(in crate::groups) fn forget(&mut self, connection: ConnectionId, mono: Duration) {
-        let Some((name, id)) = self.parked.remove(&connection) else {
+        let Some(ParkedMember { group: name, id }) = self.parked.remove(&connection) else {
             return;
         };
         let Some(group) = self.groups.get_mut(&name) else {
             return;
         };
         let has_left = group.unpark(&id, connection, mono);
-        self.go_on(&name, has_left, false, mono);
+        self.advance(&name, has_left, false, mono);
     }
 
     /// Members left, or a time is over: those who are there go on. Only [`Self::expire`] applies the rebalance timeout, because it runs after
     /// the turn's input: after a pause of the broker, that input may have joins that came in time.
-    fn go_on(&mut self, name: &str, has_left: bool, may_time_out: bool, mono: Duration) {
+    fn advance(&mut self, name: &str, has_left: bool, may_time_out: bool, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
             if has_left && matches!(group.state, GroupState::Assigning | GroupState::Stable) {
                 group.begin_joining("a member left", mono);
@@ -225,7 +238,7 @@ impl Classic {
             && let Some(group) = self.groups.get_mut(&name)
         {
             let has_left = group.expire(mono);
-            self.go_on(&name, has_left, true, mono);
+            self.advance(&name, has_left, true, mono);
         }
         self.deadlines.first_due(mono).is_some()
     }

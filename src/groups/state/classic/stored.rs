@@ -176,7 +176,7 @@ impl Classic {
             for id in group.members.ids(|_| true) {
                 group.remove(&id, LeaveReason::Evicted(reason.into()));
             }
-            self.go_on(name, true, false, mono);
+            self.advance(name, true, false, mono);
         }
     }
 }

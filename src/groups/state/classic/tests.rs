@@ -68,10 +68,27 @@ impl Rig {
         self.answers().into_iter().map(joined).collect()
     }
 
+    /// The first member joins on connection 1.
+    fn join_alone(&mut self, join: &Join<'_>) -> Joined {
+        assert_eq!(self.join(1, join), None);
+        self.joined().remove(&1).unwrap()
+    }
+
+    /// The response to a sync, unless it is parked.
+    fn try_sync(
+        &mut self,
+        connection: u64,
+        sender: &Membership<'_>,
+        shares: &[(&str, &[u8])],
+    ) -> Option<Result<Rc<[u8]>, GroupFault>> {
+        let (to, protocol) = (ConnectionId(connection), SyncProtocol::default());
+        let synced = self.classic.sync(to, sender, protocol, shares, self.now);
+        synced.transpose()
+    }
+
     /// A new member alone in the group, stable with the assignment `all`.
     fn first(&mut self) -> Joined {
-        assert_eq!(self.join(1, &join("", RANGE)), None);
-        let joined = self.joined().remove(&1).unwrap();
+        let joined = self.join_alone(&join("", RANGE));
         let id = joined.member.to_string();
         self.sync(1, &joined, &[(&id, b"all")]);
         assert_eq!(
@@ -82,13 +99,7 @@ impl Rig {
     }
 
     fn sync(&mut self, connection: u64, joined: &Joined, shares: &[(&str, &[u8])]) {
-        let membership = membership(joined);
-        let to = ConnectionId(connection);
-        let answer = self
-            .classic
-            .sync(to, &membership, (None, None), shares, self.now)
-            .transpose();
-        assert_eq!(answer, None);
+        assert_eq!(self.try_sync(connection, &membership(joined), shares), None);
     }
 
     fn heartbeat(&mut self, joined: &Joined) -> Result<(), GroupFault> {
@@ -234,18 +245,13 @@ fn an_instance_that_comes_back_keeps_its_share_and_disturbs_nobody() {
         instance: Some("i"),
         ..join("", RANGE)
     };
-    assert_eq!(rig.join(1, &instance), None);
-    let first = rig.joined().remove(&1).unwrap();
+    let first = rig.join_alone(&instance);
     let named = Membership {
         instance: Some("i"),
         ..membership(&first)
     };
     let shares: [(&str, &[u8]); 1] = [(&first.member, b"all")];
-    let synced = rig
-        .classic
-        .sync(ConnectionId(1), &named, (None, None), &shares, rig.now)
-        .transpose();
-    assert_eq!(synced, None);
+    assert_eq!(rig.try_sync(1, &named, &shares), None);
     rig.answers();
 
     let back = rig.join(2, &instance).unwrap().unwrap();
@@ -255,10 +261,7 @@ fn an_instance_that_comes_back_keeps_its_share_and_disturbs_nobody() {
         member: &back.member,
         ..named
     };
-    let share = rig
-        .classic
-        .sync(ConnectionId(2), &now, (None, None), &[], rig.now)
-        .transpose();
+    let share = rig.try_sync(2, &now, &[]);
     assert_eq!(share, Some(Ok((*b"all").into())));
     assert_eq!(
         rig.classic.heartbeat(&named, rig.now),
@@ -270,11 +273,7 @@ fn an_instance_that_comes_back_keeps_its_share_and_disturbs_nobody() {
 fn the_protocol_is_one_that_all_know_and_most_like() {
     let mut rig = Rig::new();
     let (a, b, c): (&[u8], &[u8], &[u8]) = (b"a", b"b", b"c");
-    assert_eq!(
-        rig.join(1, &join("", &[("own", a), ("x", a), ("y", a)])),
-        None
-    );
-    let first = rig.joined().remove(&1).unwrap();
+    let first = rig.join_alone(&join("", &[("own", a), ("x", a), ("y", a)]));
     assert_eq!(&*first.protocol, "own");
     assert_eq!(rig.join(2, &join("", &[("y", b), ("x", b)])), None);
     assert_eq!(rig.join(3, &join("", &[("y", c), ("x", c)])), None);
@@ -321,8 +320,7 @@ fn a_client_that_closes_while_it_joins_holds_nobody_up() {
 #[test]
 fn a_member_is_shown_with_the_partitions_that_it_was_assigned() {
     let mut rig = Rig::new();
-    assert_eq!(rig.join(1, &join("", RANGE)), None);
-    let joined = rig.joined().remove(&1).unwrap();
+    let joined = rig.join_alone(&join("", RANGE));
     let id = joined.member.to_string();
     let assignment = b"\0\x01\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\x03\0\0\0\x05\xff\xff\xff\xff";
     rig.sync(1, &joined, &[(&id, assignment)]);
@@ -340,14 +338,7 @@ fn a_member_is_shown_with_the_partitions_that_it_was_assigned() {
 fn the_protocol_is_one_that_all_know_however_often_a_member_names_its_own() {
     let mut rig = Rig::new();
     let none = &b""[..];
-    assert_eq!(
-        rig.join(
-            1,
-            &join("", &[("own", none), ("own", none), ("both", none)])
-        ),
-        None
-    );
-    let first = rig.joined().remove(&1).unwrap();
+    let first = rig.join_alone(&join("", &[("own", none), ("own", none), ("both", none)]));
     assert_eq!(&*first.protocol, "own");
     let refused = rig.join(2, &join("", &[("other", none)]));
     assert!(matches!(
@@ -482,8 +473,7 @@ fn a_static_member_that_returns_with_another_preference_causes_a_rebalance() {
         instance: Some("i"),
         ..join("", &[(first, b""), (second, b"")])
     };
-    assert_eq!(rig.join(1, &instance("x", "y")), None);
-    let first = rig.joined().remove(&1).unwrap();
+    let first = rig.join_alone(&instance("x", "y"));
     rig.sync(1, &first, &[]);
     rig.answers();
     assert_eq!(rig.join(2, &instance("y", "x")), None);
@@ -507,12 +497,7 @@ fn act(rig: &mut Rig, connection: u64, action: u8, pick: usize) {
         0 => request.instance = ["a", "b"].get(pick % 4).copied(),
         1 => request.asks_for_id = true,
         2..=4 => request.member = id,
-        5 | 6 => {
-            let to = ConnectionId(connection);
-            rig.classic
-                .sync(to, &sender, (None, None), &[(id, b"all")], rig.now)
-                .transpose();
-        }
+        5 | 6 => drop(rig.try_sync(connection, &sender, &[(id, b"all")])),
         7 => drop(rig.classic.heartbeat(&sender, rig.now)),
         8 => drop(rig.classic.leave("g", &[(id, None)], rig.now)),
         9 => rig.classic.forget(
@@ -552,8 +537,7 @@ fn a_group_rebalances_after_a_restart_that_lost_only_an_assignment() {
     use crate::groups::state::metadata::{Key, Replayed};
     for is_lost in [false, true] {
         let mut rig = Rig::new();
-        assert_eq!(rig.join(1, &join("", RANGE)), None);
-        let joined = rig.joined().remove(&1).unwrap();
+        let joined = rig.join_alone(&join("", RANGE));
         let before = std::mem::take(&mut rig.classic.changes).0;
         rig.sync(1, &joined, &[(&joined.member, b"all")]);
         let mut after = std::mem::take(&mut rig.classic.changes).0;
@@ -585,11 +569,7 @@ fn a_follower_that_only_sends_heartbeats_is_removed_at_the_rebalance_timeout() {
         let (leader, follower) = (&joined[&1], &joined[&2]);
         rig.sync(1, leader, &[]);
         if has_synced {
-            let (to, sender) = (ConnectionId(2), membership(follower));
-            let synced = rig
-                .classic
-                .sync(to, &sender, (None, None), &[], rig.now)
-                .transpose();
+            let synced = rig.try_sync(2, &membership(follower), &[]);
             assert!(matches!(synced, Some(Ok(_))));
         }
         for _ in 0..12 {

@@ -16,8 +16,8 @@ const RUN_MAX_MS: i64 = 3_600_000;
 /// The latest run of commits, by the wall clock.
 #[derive(Debug, Default)]
 pub(super) struct Cadence {
-    /// The first commit and the last, in milliseconds since the epoch.
-    bounds: Option<(i64, i64)>,
+    /// From the first commit to the last, in milliseconds since the epoch.
+    span: Option<Range<i64>>,
     run_ms: i64,
     /// The gap before the run. A scheduled job pauses for longer than it runs.
     pause_ms: i64,
@@ -27,8 +27,8 @@ pub(super) struct Cadence {
 
 impl Cadence {
     pub(super) fn note_commit(&mut self, at_ms: i64) {
-        let (first_ms, previous_ms) = self.bounds.unwrap_or((at_ms, at_ms));
-        self.bounds = Some((first_ms, at_ms));
+        let span = self.span.get_or_insert(at_ms..at_ms);
+        let previous_ms = std::mem::replace(&mut span.end, at_ms);
         match at_ms.saturating_sub(previous_ms).max(0) {
             gap_ms @ ..=GAP_MS => {
                 self.run_ms += gap_ms;
@@ -49,7 +49,7 @@ impl Cadence {
 
     pub(super) fn times(&self) -> Option<Range<Duration>> {
         let time = |ms: i64| Duration::from_millis(ms.max(0).unsigned_abs());
-        self.bounds.map(|(first, last)| time(first)..time(last))
+        self.span.as_ref().map(|it| time(it.start)..time(it.end))
     }
 
     pub(super) fn is_steady(&self) -> bool {

@@ -1,11 +1,11 @@
-//! The committed offsets of all groups: what is in force, what the next flush writes, what is to be forgotten on the disk.
+//! The committed offsets of all groups: what is in force, what the next flush writes, what is to be deleted on the disk.
 //!
 //! Neither members nor connections are known here: the line protocol's groups and any other kind commit alike. A commit is in force once
 //! the flush of its turn wrote it; several commits of one partition in a turn become one record.
 
 mod cadence;
-pub(in crate::groups) mod forgotten;
 pub(in crate::groups) mod offset_record;
+pub(in crate::groups) mod tombstones;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::Occupied;
@@ -19,8 +19,8 @@ use super::topic_index::TopicIndex;
 use crate::api::limits::{GROUP_TOPICS, LimitUsage, OFFSET_METADATA_BYTES, OFFSETS};
 use crate::api::{ErrorCode, RequestError, counted, invalid_request};
 use cadence::Cadence;
-use forgotten::Forgotten;
 use offset_record::{Commit, OffsetKey, Place};
+use tombstones::Tombstones;
 
 /// The longest note beside an offset, bytes.
 pub(in crate::groups) const METADATA_BYTES_MAX: usize = 4096;
@@ -28,7 +28,7 @@ pub(in crate::groups) const METADATA_BYTES_MAX: usize = 4096;
 /// A commit that the next flush writes.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Group, topic and partition; `None` once they are forgotten.
+    /// Group, topic and partition; `None` once they are deleted.
     place: Option<OffsetKey>,
     pub(in crate::groups) commit: Commit,
     /// False if the broker made it, so that it says nothing about the group's readers.
@@ -36,7 +36,7 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Where it belongs; `None` once that is forgotten.
+    /// Where it belongs; `None` once that is deleted.
     pub(in crate::groups) fn place(&self) -> Option<Place<'_>> {
         self.place.as_ref().map(OffsetKey::place)
     }
@@ -64,8 +64,8 @@ pub(crate) struct Committed {
     /// Length of all notes in force.
     metadata_bytes: usize,
     pending: Vec<Pending>,
-    /// Offsets to be forgotten on the disk.
-    pub(in crate::groups) forgotten: Forgotten,
+    /// Deleted offsets that are still on the disk.
+    pub(in crate::groups) tombstones: Tombstones,
 }
 
 impl Committed {
@@ -239,13 +239,13 @@ impl Committed {
 
     /// Whether the next flush has something to write.
     pub(in crate::groups) fn has_writes(&self) -> bool {
-        !self.pending.is_empty() || !self.forgotten.is_empty()
+        !self.pending.is_empty() || !self.tombstones.is_empty()
     }
 
-    /// Takes out what the flush writes: up to `most_forgotten` forgotten offsets, and behind them all commits.
+    /// Takes out what the flush writes: up to `tombstones_max` tombstones, and after them all commits.
     pub(in crate::groups) fn take_writes(
         &mut self,
-        most_forgotten: usize,
+        tombstones_max: usize,
     ) -> (Vec<Box<[u8]>>, Vec<Pending>) {
         let pending = std::mem::take(&mut self.pending);
         for place in pending.iter().filter_map(Pending::place) {
@@ -253,7 +253,7 @@ impl Committed {
                 entry.pending = None;
             }
         }
-        (self.forgotten.take(most_forgotten), pending)
+        (self.tombstones.take(tombstones_max), pending)
     }
 
     /// The flush stored a commit that was taken out, or failed to.
@@ -277,7 +277,7 @@ impl Committed {
             offsets.used_ms = offsets.used_ms.max(at_ms);
             offsets.cadence.note_commit(at_ms);
         }
-        self.forgotten
+        self.tombstones
             .remove(place.topic, || offset_record::key(place));
     }
 
@@ -326,7 +326,7 @@ impl Committed {
             // Includes the flush that writes the tombstone.
             crate::util::work::charge(2 * crate::util::work::CALL);
             let key = offset_record::key(place);
-            self.forgotten.insert(&place.topic.into(), key);
+            self.tombstones.insert(&place.topic.into(), key);
         }
         self.remove(place);
     }
@@ -518,7 +518,7 @@ impl Committed {
         for pending in &mut self.pending {
             pending.place.take_if(|key| *key.topic == *topic);
         }
-        self.forgotten.insert_topic(topic, deleted);
+        self.tombstones.insert_topic(topic, deleted);
     }
 
     /// A member of the group was heard of.

@@ -142,7 +142,7 @@ pub(in crate::groups) fn parse_value(value: &[u8]) -> Option<Commit> {
     Some(commit)
 }
 
-/// The text before the first space, and the text behind it.
+/// The text before the first space, and the text after it.
 fn split_word(text: &str) -> (&str, Option<&str>) {
     text.split_once(' ')
         .map_or((text, None), |(word, rest)| (word, Some(rest)))

@@ -11,6 +11,7 @@ use super::{Catalog, HeartbeatGroups};
 use crate::api::{
     Code, GroupFault, Heartbeat, HeartbeatFault, Join, Joined, Membership, PartitionSet,
 };
+use crate::groups::state::classic::SyncProtocol;
 use crate::groups::state::classic::consumer_protocol::{
     CONSUMER, Partitions, Subscription, encode_assignment,
 };
@@ -79,17 +80,17 @@ impl HeartbeatGroups {
         })
     }
 
-    /// `SyncGroup`, with the protocol type and name if the request has them.
+    /// `SyncGroup`.
     pub(in crate::groups) fn classic_sync(
         &mut self,
         membership: &Membership<'_>,
-        (kind, protocol): (Option<&str>, Option<&str>),
+        protocol: SyncProtocol<'_>,
         mono: Duration,
     ) -> Result<Rc<[u8]>, GroupFault> {
         self.renew_classic(membership, mono, |group, key, member| {
             let supported = member.profile.classic_protocols();
-            if kind.is_some_and(|kind| kind != CONSUMER)
-                || protocol.is_some_and(|name| !supported.contains(name))
+            if protocol.kind.is_some_and(|kind| kind != CONSUMER)
+                || protocol.name.is_some_and(|name| !supported.contains(name))
             {
                 return Err(GroupFault::InconsistentProtocol);
             }

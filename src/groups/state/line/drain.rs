@@ -42,7 +42,7 @@ impl Groups {
     /// Whether a member is sent nothing until a drain ends.
     pub(in crate::groups) fn waits_for_drain(&self, connection: ConnectionId) -> bool {
         self.members.get(&connection).is_some_and(|member| {
-            let can_pause = member.is_drainable() && !member.is_untold;
+            let can_pause = member.is_drainable() && !member.has_new_assignment;
             member.joins_by.is_some() || can_pause && self.is_draining(member.subscription)
         })
     }

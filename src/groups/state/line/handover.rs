@@ -27,18 +27,21 @@ impl Groups {
     }
 
     /// The partitions that a member waits for, if it takes part in handovers and they have changed.
-    pub(in crate::groups) fn tell_awaited(&mut self, connection: ConnectionId) -> Option<Vec<u32>> {
+    pub(in crate::groups) fn take_awaited(&mut self, connection: ConnectionId) -> Option<Vec<u32>> {
         let member = self
             .members
             .get_mut(&connection)
             .filter(|it| it.hands_over())?;
-        if self.underway.is_empty() && member.awaited.is_empty() {
+        if self.in_flight.is_empty() && member.awaited.is_empty() {
             return None;
         }
         let parts = &self.subscriptions.get(member.subscription.0)?.parts;
         let numbers = member.held.iter().map(|held| held.number);
-        let is_awaited =
-            |number: &u32| parts.get(*number as usize).is_some_and(|it| it.is_underway);
+        let is_awaited = |number: &u32| {
+            parts
+                .get(*number as usize)
+                .is_some_and(|it| it.is_in_flight)
+        };
         let awaited: Vec<u32> = numbers.filter(is_awaited).collect();
         if awaited == member.awaited {
             return None;
@@ -57,13 +60,13 @@ impl Groups {
         let former = subscription.members.iter().find_map(|&connection| {
             let member = self.member(connection)?;
             let key = (connection, member.id, partition);
-            self.underway.contains_key(&key).then_some(member)
+            self.in_flight.contains_key(&key).then_some(member)
         });
         former.or(Some(owner))
     }
 
     /// Takes an ACK that the next owner waits for, or that repeats one; `None` for any other.
-    /// [`Self::taken`] must follow a commit.
+    /// [`Self::note_delivered`] must follow a commit.
     pub(in crate::groups) fn acknowledge_handover(
         &mut self,
         connection: ConnectionId,
@@ -72,14 +75,14 @@ impl Groups {
         mono: Duration,
     ) -> Option<Acknowledged> {
         let member = self.members.get(&connection).filter(|it| it.hands_over())?;
-        let underway = self.underway.get(&(connection, member.id, partition));
-        if underway.is_none() && self.owner(member.subscription, partition) == Some(connection) {
+        let in_flight = self.in_flight.get(&(connection, member.id, partition));
+        if in_flight.is_none() && self.owner(member.subscription, partition) == Some(connection) {
             return None;
         }
         if self.latest(member.subscription, partition) >= Some(below) {
             return Some(Acknowledged::Nothing);
         }
-        let next = underway?.next;
+        let next = in_flight?.next;
         if below > next {
             return Some(Acknowledged::NotSent(Some(next)));
         }

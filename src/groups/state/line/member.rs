@@ -106,9 +106,9 @@ pub(crate) struct Member {
     /// Whether the last attempt to deliver found no room. Other consumers may have changed the room since.
     pub(in crate::groups) is_held_back: bool,
     /// Whether it is to be told which partitions it has.
-    pub(in crate::groups) is_untold: bool,
+    pub(in crate::groups) has_new_assignment: bool,
     /// Whether it was told that delivery is held back, since it last was not.
-    is_told_full: bool,
+    is_notified_full: bool,
     /// Since when it has records and acknowledges none.
     idle_since: Option<Duration>,
     /// `idle_since` from before it lost its last partition with unacknowledged records; restored if such a partition returns.
@@ -135,7 +135,7 @@ impl Member {
             ack_wait: consume.ack_wait,
             handover_wait: consume.handover_wait,
             runs,
-            is_untold: true,
+            has_new_assignment: true,
             ..Self::default()
         }
     }
@@ -160,7 +160,7 @@ impl Member {
             self.idle_since = self.parted_idle_since;
         }
         self.held.push(held);
-        self.is_untold = true;
+        self.has_new_assignment = true;
     }
 
     /// Releases the partitions that it does not keep, and sorts the others. Returns what it was
@@ -188,10 +188,10 @@ impl Member {
             .sent()
             .filter(|_| is_awaited || self.ack == AckMode::Auto);
         self.inflight = self.inflight.saturating_sub(held.unacked.len());
-        self.is_untold = true;
+        self.has_new_assignment = true;
         self.turn = 0;
         if self.room() > 0 {
-            self.is_told_full = false;
+            self.is_notified_full = false;
         }
         if self.inflight == 0 {
             self.parted_idle_since = self.idle_since.take().or(self.parted_idle_since);
@@ -201,7 +201,7 @@ impl Member {
     }
 
     /// All that it was sent of a partition that it lost is taken.
-    pub(in crate::groups::state) fn note_taken(&mut self, number: u32) {
+    pub(in crate::groups::state) fn note_delivered(&mut self, number: u32) {
         if let Some(held) = self.parted.get_mut(&number) {
             held.unacked = Unacked::new(&self.runs);
         }
@@ -228,8 +228,8 @@ impl Member {
     }
 
     /// It is told which partitions it has: their numbers.
-    pub(in crate::groups::state) fn tell(&mut self) -> Option<Vec<u32>> {
-        if !std::mem::take(&mut self.is_untold) {
+    pub(in crate::groups::state) fn take_assignment(&mut self) -> Option<Vec<u32>> {
+        if !std::mem::take(&mut self.has_new_assignment) {
             return None;
         }
         self.parted.clear();
@@ -337,9 +337,9 @@ impl Member {
     }
 
     /// How many records are out, where it has to be told that this holds delivery back.
-    pub(in crate::groups) fn tell_full(&mut self) -> Option<u64> {
-        let is_told = std::mem::replace(&mut self.is_told_full, true);
-        (!is_told).then_some(self.inflight)
+    pub(in crate::groups) fn take_full_notice(&mut self) -> Option<u64> {
+        let is_notified = std::mem::replace(&mut self.is_notified_full, true);
+        (!is_notified).then_some(self.inflight)
     }
 
     /// Begins or goes on at that offset, in the partition at that place; `acked` where nothing before it is waited for.
@@ -364,14 +364,14 @@ impl Member {
         self.held.iter().any(|held| held.is_failed).then_some(error)
     }
 
-    /// Goes on behind what is not to be had, in the partition at that place.
+    /// Continues after what is not to be had, in the partition at that place.
     pub(in crate::groups) fn skip(&mut self, place: usize, next: i64) {
         if let Some(held) = self.held.get_mut(place) {
             held.position = Some(next);
         }
     }
 
-    /// Records were sent from the partition at that place; the turn goes to the one behind it.
+    /// Records were sent from the partition at that place; the turn goes to the one after it.
     pub(in crate::groups) fn sent(
         &mut self,
         place: usize,
@@ -415,7 +415,7 @@ impl Member {
         let done = held.unacked.acknowledge(below);
         if done > 0 {
             self.inflight = self.inflight.saturating_sub(done);
-            self.is_told_full = false;
+            self.is_notified_full = false;
             held.idle_before = held.idle_before.or(self.idle_since);
             self.idle_since = (self.inflight > 0).then_some(mono);
             self.handover_since = self.handover_since.and(Some(mono));

@@ -68,7 +68,7 @@ impl Groups {
         };
         if subscription.members.is_empty() {
             for part in &mut subscription.parts {
-                part.start = part.start.filter(|_| part.is_owed);
+                part.start = part.start.filter(|_| part.keeps_start);
             }
         }
         subscription.members.push(connection);
@@ -101,7 +101,7 @@ impl Groups {
         if member.ack == AckMode::Auto && how == Leave::Stopped {
             for held in &member.held {
                 if let Some(sent) = held.sent() {
-                    self.await_taken(id, held.number, (connection, member.id), sent);
+                    self.await_delivery(id, held.number, (connection, member.id), sent);
                 }
             }
         }
@@ -123,8 +123,8 @@ impl Groups {
                 .get(subscription.place(held.number))
                 .is_some();
             if let Some(part) = subscription.parts.get_mut(held.number as usize) {
-                part.is_owed =
-                    !is_committed && (part.is_owed || has_start || held.sent().is_some());
+                part.keeps_start =
+                    !is_committed && (part.keeps_start || has_start || held.sent().is_some());
             }
         }
         let released = subscription.ownership.leave((member.id, connection));
@@ -234,10 +234,10 @@ impl Groups {
                 if !ownership.hold((member.id, owner), moved.partition, 0) {
                     // It goes on with the partition as if it had never lost it.
                     let records = (owner, member.id, number);
-                    if self.underway.remove(&records).is_some() {
-                        part.is_underway = false;
+                    if self.in_flight.remove(&records).is_some() {
+                        part.is_in_flight = false;
                     } else if member.ack == AckMode::Auto {
-                        member.note_taken(number);
+                        member.note_delivered(number);
                     }
                 }
                 member.hold(number, *key);
@@ -260,20 +260,20 @@ impl Groups {
         }
         for (number, whose, sent) in sent {
             if self.is_awaited(id, number, whose.0, sent.end) {
-                self.await_taken(id, number, whose, sent);
+                self.await_delivery(id, number, whose, sent);
             }
         }
         changed.into_iter().collect()
     }
 
     /// The partitions that a member is to be told of now; `None` where it knows them.
-    pub(in crate::groups) fn tell(
+    pub(in crate::groups) fn take_assignment(
         &mut self,
         connection: ConnectionId,
         turn: u64,
     ) -> Option<Vec<u32>> {
         let member = self.members.get_mut(&connection)?;
-        let numbers = member.tell()?;
+        let numbers = member.take_assignment()?;
         let (id, holder) = (member.subscription, (member.id, connection));
         for partition in self.get(id)?.ownership.to_revoke(holder) {
             self.subscriptions
@@ -372,7 +372,7 @@ impl Groups {
     }
 
     /// A member with `ack=auto` or `handover_wait` has lost a partition: the next owner waits.
-    fn await_taken(
+    fn await_delivery(
         &mut self,
         subscription: SubscriptionId,
         partition: u32,
@@ -380,21 +380,21 @@ impl Groups {
         Sent { end, next }: Sent,
     ) {
         if let Some((end, part)) = end.zip(self.part_mut(subscription, partition)) {
-            part.is_underway = true;
-            let underway = Underway {
+            part.is_in_flight = true;
+            let in_flight = InFlight {
                 subscription,
                 end,
                 next,
             };
-            self.underway
-                .insert((connection, consume, partition), underway);
+            self.in_flight
+                .insert((connection, consume, partition), in_flight);
         } else {
-            self.commit_taken(subscription, partition, next);
+            self.commit_delivered(subscription, partition, next);
         }
     }
 
     /// The machine of a former owner has taken a partition's records below `next_offset`. Returns whether anything waited for that.
-    pub(crate) fn taken(
+    pub(crate) fn note_delivered(
         &mut self,
         (connection, consume): (ConnectionId, ConsumeId),
         partition: u32,
@@ -402,21 +402,21 @@ impl Groups {
         turn: u64,
     ) -> bool {
         let key = (connection, consume, partition);
-        let Some(underway) = self.underway.get(&key) else {
+        let Some(in_flight) = self.in_flight.get(&key) else {
             return false;
         };
-        let (subscription, next) = (underway.subscription, underway.next);
-        if next_offset < underway.end {
-            self.commit_taken(subscription, partition, next_offset);
+        let (subscription, next) = (in_flight.subscription, in_flight.next);
+        if next_offset < in_flight.end {
+            self.commit_delivered(subscription, partition, next_offset);
         } else {
-            self.underway.remove(&key);
-            self.commit_taken(subscription, partition, next);
+            self.in_flight.remove(&key);
+            self.commit_delivered(subscription, partition, next);
             self.open(subscription, partition, turn);
         }
         true
     }
 
-    fn commit_taken(&mut self, subscription: SubscriptionId, partition: u32, next: i64) {
+    fn commit_delivered(&mut self, subscription: SubscriptionId, partition: u32, next: i64) {
         // Where there is no room for one more commit, the records come twice.
         drop(self.commit(subscription, partition, next));
     }
@@ -425,9 +425,9 @@ impl Groups {
     pub(crate) fn give_up(&mut self, connection: ConnectionId, turn: u64) {
         let least = (connection, ConsumeId(0), 0);
         let most = (connection, ConsumeId(u64::MAX), u32::MAX);
-        while let Some((&key, underway)) = self.underway.range(least..=most).next() {
-            let subscription = underway.subscription;
-            self.underway.remove(&key);
+        while let Some((&key, in_flight)) = self.in_flight.range(least..=most).next() {
+            let subscription = in_flight.subscription;
+            self.in_flight.remove(&key);
             self.open(subscription, key.2, turn);
         }
     }
@@ -437,13 +437,13 @@ impl Groups {
         let Some(subscription) = self.find(place.group, place.topic) else {
             return;
         };
-        let is_of_place = |key: &(ConnectionId, ConsumeId, u32), underway: &Underway| {
-            underway.subscription == subscription && key.2 == place.partition
+        let is_of_place = |key: &(ConnectionId, ConsumeId, u32), in_flight: &InFlight| {
+            in_flight.subscription == subscription && key.2 == place.partition
         };
-        let count = self.underway.len();
-        self.underway
-            .retain(|key, underway| !is_of_place(key, underway));
-        if self.underway.len() < count {
+        let count = self.in_flight.len();
+        self.in_flight
+            .retain(|key, in_flight| !is_of_place(key, in_flight));
+        if self.in_flight.len() < count {
             self.open(subscription, place.partition, turn);
         }
     }
@@ -451,7 +451,7 @@ impl Groups {
     /// The partition's owner may go on, from the next turn on.
     fn open(&mut self, id: SubscriptionId, partition: u32, turn: u64) {
         if let Some(part) = self.part_mut(id, partition) {
-            part.is_underway = false;
+            part.is_in_flight = false;
         }
         self.hand_over(id, partition, turn);
     }
@@ -464,15 +464,15 @@ pub(crate) struct ConsumeId(pub(in crate::groups::state) u64);
 /// How far a partition was sent.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::groups::state) struct Sent {
-    /// The offset behind the last record that is out; `None` where there is none.
+    /// The offset after the last record that is out; `None` where there is none.
     pub(in crate::groups::state) end: Option<i64>,
-    /// Where the partition's next owner goes on: behind `end`, there may have been nothing to send.
+    /// Where the partition's next owner continues: after `end`, there may have been nothing to send.
     pub(in crate::groups::state) next: i64,
 }
 
 /// Records of one partition that are out.
 #[derive(Debug)]
-pub(in crate::groups::state) struct Underway {
+pub(in crate::groups::state) struct InFlight {
     pub(in crate::groups::state) subscription: SubscriptionId,
     end: i64,
     pub(super) next: i64,

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{DescribedMember, GroupKind, GroupMember, GroupState, GroupSummary};
-use crate::groups::state::classic::consumer_protocol::{CONSUMER, encode};
+use crate::groups::state::classic::consumer_protocol::{
+    CONSUMER, Partitions, encode_assignment, encode_subscription,
+};
 use crate::groups::state::view::{AnyView, GroupView};
 use crate::groups::state::{Groups, Member};
 use crate::storage::data_dir::TopicUuid;
@@ -24,15 +26,15 @@ impl Groups {
     /// The members as Kafka's admin clients expect consumers to look.
     pub(in crate::groups) fn described_members(&self, group: &[u8]) -> Vec<DescribedMember> {
         let members = self.members_in(group).map(|(topic, member)| {
-            let partitions: Vec<u32> = member.held.iter().map(|held| held.number).collect();
-            let (metadata, assignment) = encode(topic, &partitions);
+            let numbers = member.held.iter().map(|held| held.number).collect();
+            let partitions = Partitions::from([(Rc::clone(topic), numbers)]);
             DescribedMember {
                 id: (*member.name).into(),
                 instance: None,
                 client: "CONSUME".into(),
                 host: member.host().into(),
-                metadata: metadata.into(),
-                assignment: assignment.into(),
+                metadata: encode_subscription(topic).into(),
+                assignment: encode_assignment(&partitions).into(),
             }
         });
         members.collect()

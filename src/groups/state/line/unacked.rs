@@ -38,13 +38,20 @@ impl RunCount {
     }
 }
 
+/// Consecutive offsets.
+#[derive(Debug, Clone, Copy)]
+struct Run {
+    first: i64,
+    count: u64,
+}
+
 /// Offsets that were sent and not acknowledged, as runs without gaps.
 #[derive(Debug, Default)]
 pub(in crate::groups::state) struct Unacked {
-    /// First offset and number of each run, ascending.
-    runs: VecDeque<(i64, u64)>,
-    /// The same of what was acknowledged since [`Unacked::settle`]: it may come back.
-    undecided: VecDeque<(i64, u64)>,
+    /// Ascending.
+    runs: VecDeque<Run>,
+    /// What was acknowledged since [`Unacked::settle`]: it may come back.
+    pending: VecDeque<Run>,
     total: Rc<RunCount>,
 }
 
@@ -54,13 +61,13 @@ impl Drop for Unacked {
     }
 }
 
-/// Puts offsets behind others.
-fn extend(runs: &mut VecDeque<(i64, u64)>, first: i64, count: u64) {
+/// Puts offsets after others.
+fn extend(runs: &mut VecDeque<Run>, first: i64, count: u64) {
     match runs.back_mut() {
-        Some((before, length)) if before.checked_add_unsigned(*length) == Some(first) => {
-            *length += count;
+        Some(last) if last.first.checked_add_unsigned(last.count) == Some(first) => {
+            last.count += count;
         }
-        _ => runs.push_back((first, count)),
+        _ => runs.push_back(Run { first, count }),
     }
 }
 
@@ -68,7 +75,7 @@ impl Unacked {
     pub(super) fn new(total: &Rc<RunCount>) -> Self {
         Self {
             runs: VecDeque::new(),
-            undecided: VecDeque::new(),
+            pending: VecDeque::new(),
             total: Rc::clone(total),
         }
     }
@@ -77,7 +84,8 @@ impl Unacked {
     pub(super) fn push(&mut self, offsets: impl IntoIterator<Item = i64>, has_receipt: bool) {
         let (before, mut offsets) = (self.runs.len(), offsets.into_iter());
         if has_receipt {
-            self.runs.extend(offsets.next().map(|first| (first, 1)));
+            self.runs
+                .extend(offsets.next().map(|first| Run { first, count: 1 }));
         }
         for offset in offsets {
             extend(&mut self.runs, offset, 1);
@@ -90,13 +98,13 @@ impl Unacked {
     /// Everything below that offset is acknowledged; returns how many records that were.
     pub(in crate::groups::state) fn acknowledge(&mut self, below: i64) -> u64 {
         let mut acknowledged = 0;
-        while let Some((first, count)) = self.runs.front_mut() {
+        while let Some(Run { first, count }) = self.runs.front_mut() {
             let done = u64::try_from(below.saturating_sub(*first)).unwrap_or(0);
             if done == 0 {
                 break;
             }
             let done = done.min(*count);
-            extend(&mut self.undecided, *first, done);
+            extend(&mut self.pending, *first, done);
             acknowledged += done;
             if done < *count {
                 *first = below;
@@ -114,31 +122,29 @@ impl Unacked {
 
     /// What was acknowledged stays so.
     pub(in crate::groups::state) fn settle(&mut self) {
-        self.undecided = VecDeque::new();
+        self.pending = VecDeque::new();
     }
 
     /// What was acknowledged since [`Unacked::settle`] is not; returns how many records that are.
     pub(in crate::groups::state) fn take_back(&mut self) -> u64 {
         let mut taken = 0;
-        self.total
-            .count
-            .update(|total| total + self.undecided.len());
-        for run in std::mem::take(&mut self.undecided).into_iter().rev() {
-            taken += run.1;
+        self.total.count.update(|total| total + self.pending.len());
+        for run in std::mem::take(&mut self.pending).into_iter().rev() {
+            taken += run.count;
             self.runs.push_front(run);
         }
         taken
     }
 
-    /// The offset behind the last record that is out.
+    /// The offset after the last record that is out.
     pub(in crate::groups::state) fn end(&self) -> Option<i64> {
-        let (first, count) = self.runs.back()?;
+        let Run { first, count } = self.runs.back()?;
         first.checked_add_unsigned(*count)
     }
 
     /// How many records are out.
     pub(in crate::groups::state) fn len(&self) -> u64 {
-        self.runs.iter().map(|(_, count)| count).sum()
+        self.runs.iter().map(|run| run.count).sum()
     }
 }
 

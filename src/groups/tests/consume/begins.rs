@@ -3,17 +3,16 @@
 use super::*;
 
 fn consume_latest(rig: &mut Rig, connection: ConnectionId) {
-    let request = Request::Consume(Consume {
+    let options = Consume {
         from: StartAt::Latest,
         ..CONSUME
-    });
-    let outcome = rig.handle(connection, &request);
-    assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
+    };
+    consume_with(rig, connection, options);
 }
 
 /// The records that a connection is given in the next turn, as partition and offset.
 fn given(rig: &mut Rig, connection: ConnectionId) -> Vec<(u32, i64)> {
-    let events = news(rig, connection);
+    let events = next_events(rig, connection);
     let records = events.iter().filter_map(|event| match event {
         TailEvent::Records { partition, records } => Some((*partition, records)),
         _ => None,
@@ -27,15 +26,14 @@ fn given(rig: &mut Rig, connection: ConnectionId) -> Vec<(u32, i64)> {
 fn a_group_that_began_at_the_end_goes_on_there_after_a_restart() {
     for ack in [AckMode::Manual, AckMode::Auto] {
         let mut rig = rig_with(FsyncPolicy::Always, 3);
-        let request = Request::Consume(Consume {
+        let options = Consume {
             from: StartAt::Latest,
             ack,
             ..CONSUME
-        });
-        let outcome = rig.handle(ALICE, &request);
-        assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
+        };
+        consume_with(&mut rig, ALICE, options);
         assert_eq!(given(&mut rig, ALICE), []);
-        assert_eq!(committed(&mut rig), Some(3));
+        assert_eq!(rig.committed("t"), Some(3));
         let mut rig = rig.crashed();
         rig.put("t", "while nobody was there");
         consume_latest(&mut rig, BOB);
@@ -51,7 +49,7 @@ fn a_group_whose_beginning_could_not_be_written_still_begins_there() {
     rig.fail_at(0, FaultKind::NoSpace);
     assert_eq!(given(&mut rig, ALICE), []);
     rig.fs.disarm();
-    assert_eq!(committed(&mut rig), None);
+    assert_eq!(rig.committed("t"), None);
     rig.broker.forget(ALICE, rig.now().mono);
     rig.put("t", "while nobody was there");
     consume_latest(&mut rig, BOB);
@@ -81,11 +79,7 @@ fn a_refused_commit_is_not_taken_for_one_of_the_next_topic_of_that_name() {
         let mut rig = rig_with(FsyncPolicy::Always, 5);
         commit_at(&mut rig, "other", 1);
         rig.fail_at(at, FaultKind::IoAfter);
-        let request = Request::Commit {
-            group: b"g",
-            target: target_of("t"),
-            offset: OffsetSpec::Offset(5),
-        };
+        let request = commit_request("g", "t", 5);
         let result = commit(&mut rig, &request);
         rig.fs.disarm();
         if result.is_ok() {
@@ -98,9 +92,7 @@ fn a_refused_commit_is_not_taken_for_one_of_the_next_topic_of_that_name() {
             rig = rig.killed();
             rig.create("t", 1, &[]);
         }
-        for n in 0..7 {
-            rig.put("t", &n.to_string());
-        }
+        rig.put_numbers("t", 7);
         for restart in [Rig::killed, Rig::crashed] {
             let mut rig = restart(&rig);
             consume(&mut rig, ALICE);

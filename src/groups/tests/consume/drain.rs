@@ -13,8 +13,7 @@ fn joined(alice: Consume<'_>) -> Rig {
 
 /// ALICE was sent 800 records of each of two partitions, and BOB has joined.
 fn joined_by(alice: Consume<'_>, bob: Consume<'_>) -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("t", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "t", 2);
     for _ in 0..800 {
         rig.put("t/0", "x");
         rig.put("t/1", "x");
@@ -28,9 +27,9 @@ fn joined_by(alice: Consume<'_>, bob: Consume<'_>) -> Rig {
 #[test]
 fn a_join_repeats_no_record_whose_ack_was_in_transit() {
     let mut rig = joined(AHEAD);
-    assert!(news(&mut rig, BOB).is_empty());
+    assert!(next_events(&mut rig, BOB).is_empty());
     rig.put("t/0", "x");
-    assert!(news(&mut rig, ALICE).is_empty());
+    assert!(next_events(&mut rig, ALICE).is_empty());
     for (partition, offset) in [(0, 99), (1, 789)] {
         let answer = commit(&mut rig, &Request::Ack { partition, offset });
         assert_eq!(answer, Ok(CommitAnswer::Done));
@@ -42,7 +41,7 @@ fn a_join_repeats_no_record_whose_ack_was_in_transit() {
 fn a_hung_consumer_delays_a_join_by_five_seconds() {
     let mut rig = joined(AHEAD);
     rig.pass(Duration::from_secs(4));
-    assert!(news(&mut rig, BOB).is_empty());
+    assert!(next_events(&mut rig, BOB).is_empty());
     rig.pass(Duration::from_secs(1));
     assert_eq!(given(&mut rig, BOB), (0..800).collect::<Vec<_>>());
 }
@@ -55,7 +54,7 @@ fn a_drain_ends_when_either_consumer_leaves() {
 
     let mut rig = joined(AHEAD);
     rig.put("t/0", "x");
-    assert!(news(&mut rig, ALICE).is_empty());
+    assert!(next_events(&mut rig, ALICE).is_empty());
     rig.broker.forget(BOB, rig.now().mono);
     assert_eq!(given(&mut rig, ALICE), [800]);
 }

@@ -7,11 +7,7 @@ const GROUPS: usize = 600;
 const RETENTION: Duration = Duration::from_hours(400 * 24);
 
 fn send_commit(rig: &mut Rig, group: &str, offset: i64) {
-    let request = Request::Commit {
-        group: group.as_bytes(),
-        target: target_of("t"),
-        offset: OffsetSpec::Offset(offset),
-    };
+    let request = commit_request(group, "t", offset);
     assert!(matches!(rig.handle(BOB, &request), Handled::Commit(Ok(_))));
 }
 
@@ -22,8 +18,7 @@ fn expiring() -> Rig {
         send_commit(&mut rig, &format!("a{number}"), 1);
     }
     commit_at(&mut rig, "g", 1);
-    rig.pass(RETENTION);
-    rig.broker.tick(&rig.clock);
+    rig.tick_after(RETENTION);
     rig
 }
 
@@ -45,7 +40,7 @@ fn one_turn_expires_only_some_groups_and_the_next_turns_the_others() {
 fn a_group_that_gets_a_member_during_the_pass_keeps_its_offsets() {
     let mut rig = expiring();
     consume(&mut rig, ALICE);
-    news(&mut rig, ALICE);
+    next_events(&mut rig, ALICE);
     rig.broker.stop(ALICE);
     rig.settle();
     assert_eq!(offsets(&rig.crashed()), [("g".to_owned(), 1)]);
@@ -77,7 +72,7 @@ fn commits_during_the_pass_are_kept_even_if_it_reaches_them_before_their_flush()
 fn a_consumer_that_has_left_stops_counting_against_the_limit_of_partitions() {
     let mut rig = rig_with(FsyncPolicy::Always, 1);
     consume(&mut rig, ALICE);
-    news(&mut rig, ALICE);
+    next_events(&mut rig, ALICE);
     assert_eq!(ack(&mut rig, 0), Ok(CommitAnswer::Done));
     rig.broker.forget(ALICE, rig.now().mono);
     rig.later(Duration::from_mins(1));

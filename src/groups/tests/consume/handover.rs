@@ -11,8 +11,7 @@ const HANDING_OVER: Consume<'_> = Consume {
 
 /// ALICE was sent three records of each of two partitions.
 fn holding() -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "t", 2);
     for _ in 0..3 {
         rig.put("t/0", "x");
         rig.put("t/1", "x");
@@ -50,7 +49,7 @@ fn the_next_owner_begins_after_the_last_ack() {
 #[test]
 fn the_next_owner_is_told_when_its_wait_begins_and_ends() {
     let awaited = |rig: &mut Rig| -> Vec<_> {
-        let events = (0..3).flat_map(|_| news(rig, BOB));
+        let events = (0..3).flat_map(|_| next_events(rig, BOB));
         let lists = events.filter_map(|event| match event {
             TailEvent::Awaited(partitions) => Some(partitions),
             _ => None,
@@ -119,15 +118,15 @@ fn the_wait_ends_once_no_partition_was_acknowledged_for_so_long() {
 
 #[test]
 fn a_partition_that_returns_repeats_no_record() {
-    for is_told in [true, false] {
+    for is_notified in [true, false] {
         let mut rig = moved();
-        if is_told {
+        if is_notified {
             assert!(given(&mut rig, ALICE).is_empty());
         }
         ack_moved(&mut rig, 0).unwrap();
         rig.broker.stop(BOB);
         ack_moved(&mut rig, 2).unwrap();
-        assert_eq!(given(&mut rig, ALICE), [3], "{is_told}");
+        assert_eq!(given(&mut rig, ALICE), [3], "{is_notified}");
     }
 }
 

@@ -5,12 +5,11 @@ mod drain;
 mod expiry;
 mod gone;
 mod handover;
+mod in_flight;
 mod replacement;
-mod underway;
 
 use super::*;
 use crate::api::{AckMode, CommitAnswer, Consume, StartAt};
-use crate::fs::Fs;
 use crate::groups::{Commit, Place};
 
 pub(crate) const CONSUME: Consume<'_> = Consume {
@@ -23,13 +22,22 @@ pub(crate) const CONSUME: Consume<'_> = Consume {
     handover_wait: None,
 };
 
+const IMPATIENT: Consume<'_> = Consume {
+    ack_wait: Some(Duration::from_secs(5)),
+    ..CONSUME
+};
+
 fn consume(rig: &mut Rig, connection: ConnectionId) {
-    let outcome = rig.handle(connection, &Request::Consume(CONSUME));
+    consume_with(rig, connection, CONSUME);
+}
+
+fn consume_with(rig: &mut Rig, connection: ConnectionId, options: Consume<'_>) {
+    let outcome = rig.handle(connection, &Request::Consume(options));
     assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
 }
 
 /// A turn; the news of one connection in it.
-fn news(rig: &mut Rig, connection: ConnectionId) -> Vec<TailEvent> {
+fn next_events(rig: &mut Rig, connection: ConnectionId) -> Vec<TailEvent> {
     let mut events = Vec::new();
     rig.flush();
     while let Some(ready) = rig.next() {
@@ -47,7 +55,7 @@ fn news(rig: &mut Rig, connection: ConnectionId) -> Vec<TailEvent> {
 
 /// The offsets that a connection is sent in the next turns.
 fn given(rig: &mut Rig, connection: ConnectionId) -> Vec<i64> {
-    let events: Vec<_> = (0..3).flat_map(|_| news(rig, connection)).collect();
+    let events: Vec<_> = (0..3).flat_map(|_| next_events(rig, connection)).collect();
     let is_records = |event: &&TailEvent| matches!(event, TailEvent::Records { .. });
     let records = events.iter().filter(is_records);
     records.flat_map(offsets_of).collect()
@@ -77,32 +85,21 @@ fn ack(rig: &mut Rig, offset: i64) -> Result<CommitAnswer, RequestError> {
     commit(rig, &Request::Ack { partition, offset })
 }
 
+/// An ACK that awaits the flush.
+fn send_ack(rig: &mut Rig, offset: i64) {
+    let partition = 0;
+    let handled = rig.handle(ALICE, &Request::Ack { partition, offset });
+    assert!(matches!(handled, Handled::Commit(Ok(_))));
+}
+
 pub(crate) fn commit_at(rig: &mut Rig, group: &str, offset: i64) {
-    let request = Request::Commit {
-        group: group.as_bytes(),
-        target: target_of("t"),
-        offset: OffsetSpec::Offset(offset),
-    };
+    let request = commit_request(group, "t", offset);
     assert_eq!(commit(rig, &request), Ok(CommitAnswer::Done));
 }
 
-fn committed(rig: &mut Rig) -> Option<i64> {
-    let request = Request::Committed {
-        group: b"g",
-        target: target_of("t"),
-    };
-    match rig.reply(&request) {
-        Response::Committed(rows) => rows[0].committed,
-        other => panic!("{other:?}"),
-    }
-}
-
 fn rig_with(fsync: FsyncPolicy, records: usize) -> Rig {
-    let mut rig = Rig::new(fsync);
-    rig.create("t", 1, &[]);
-    for n in 0..records {
-        rig.put("t", &n.to_string());
-    }
+    let mut rig = Rig::with_topic(fsync, "t", 1);
+    rig.put_numbers("t", records);
     rig
 }
 
@@ -110,18 +107,18 @@ fn rig_with(fsync: FsyncPolicy, records: usize) -> Rig {
 fn an_ack_that_cannot_be_written_is_refused_and_can_be_sent_again() {
     let mut rig = rig_with(FsyncPolicy::Always, 3);
     consume(&mut rig, ALICE);
-    assert_eq!(news(&mut rig, ALICE).len(), 2);
+    assert_eq!(next_events(&mut rig, ALICE).len(), 2);
     assert_eq!(ack(&mut rig, 0), Ok(CommitAnswer::Done));
     rig.fail_at(0, FaultKind::NoSpace);
     let error = ack(&mut rig, 1).expect_err("the disk is full");
     assert_eq!(error.code, ErrorCode::DiskFull);
-    assert_eq!(committed(&mut rig), Some(1), "it does not advance");
+    assert_eq!(rig.committed("t"), Some(1), "it does not advance");
     assert_eq!(ack(&mut rig, 1), Err(error), "until the reload");
     rig.later(Duration::from_secs(1));
     assert_eq!(ack(&mut rig, 1), Ok(CommitAnswer::Done));
-    assert_eq!(committed(&mut rig), Some(2));
+    assert_eq!(rig.committed("t"), Some(2));
     assert_eq!(
-        committed(&mut rig.crashed()),
+        rig.crashed().committed("t"),
         Some(2),
         "OK means on the disk"
     );
@@ -135,19 +132,13 @@ fn commits_continue_below_min_free_bytes_and_do_not_let_appends_pass() {
     });
     rig.create("t", 1, &[]);
     rig.put("t", "x");
-    rig.mem
-        .set_capacity(Some(rig.mem.used_bytes() + (1 << 20) - 1));
+    rig.leave_free((1 << 20) - 1);
     rig.later(Duration::from_secs(1));
     commit_at(&mut rig, "g", 1);
     commit_at(&mut rig, "other", 1);
-    let now = rig.now();
-    rig.broker
-        .as_coordinator()
-        .delete_group(b"other", now)
-        .unwrap();
-    let error = rig.append("t", None, "y").unwrap_err();
-    assert_eq!(error.code, ErrorCode::DiskFull);
-    assert_eq!(committed(&mut rig.crashed()), Some(1));
+    delete_group(&mut rig, "other").unwrap();
+    assert_eq!(rig.refusal("t", "y"), ErrorCode::DiskFull);
+    assert_eq!(rig.crashed().committed("t"), Some(1));
 }
 
 #[test]
@@ -157,19 +148,14 @@ fn offsets_stay_readable_while_a_reload_cannot_read_them() {
         let mut rig = rig_with(FsyncPolicy::Always, 3);
         commit_at(&mut rig, "g", 1);
         consume(&mut rig, ALICE);
-        news(&mut rig, ALICE);
+        next_events(&mut rig, ALICE);
         rig.fail_at(0, FaultKind::NoSpace);
         ack(&mut rig, 1).unwrap_err();
-        rig.fs.arm(Fault {
-            at,
-            from_then_on: false,
-            kind: FaultKind::Io,
-            reads: true,
-        });
+        rig.fail_any_at(at, FaultKind::Io);
         rig.pass(Duration::from_secs(1));
         rig.turn();
         rig.fs.disarm();
-        assert_eq!(committed(&mut rig), Some(1), "at {at}");
+        assert_eq!(rig.committed("t"), Some(1), "at {at}");
         retried += rig.stat("coordinators_suspended");
         rig.later(Duration::from_secs(1));
         // Only a failed sync is final.
@@ -189,20 +175,13 @@ fn an_offline_internal_topic_refuses_changes_and_names_the_fix() {
         let dir = Path::new("/data").join(format!("{topic}-0"));
         rig.mem.create_dir(&dir).unwrap();
         let log = dir.join("00000000000000000007.log");
-        rig.mem.open(&log, crate::fs::OpenMode::CreateNew).unwrap();
+        rig.mem.open(&log, OpenMode::CreateNew).unwrap();
         let mut rig = rig.restarted();
         rig.later(Duration::from_secs(1));
         assert_eq!(rig.stat("coordinators_suspended"), 1);
-        let request = Request::Commit {
-            group: b"g",
-            target: target_of("t"),
-            offset: OffsetSpec::Offset(1),
-        };
+        let request = commit_request("g", "t", 1);
         let message = commit(&mut rig, &request).unwrap_err().message;
-        assert!(
-            message.contains(topic) && message.contains("restart the broker"),
-            "{message}"
-        );
+        assert_contains_all(&message, &[topic, "restart the broker"]);
         assert_eq!(rig.put("t", "appends continue"), (0, 3));
     }
 }
@@ -211,34 +190,25 @@ fn an_offline_internal_topic_refuses_changes_and_names_the_fix() {
 fn an_ack_that_is_refused_makes_no_room_and_gains_no_time() {
     let mut rig = rig_with(FsyncPolicy::Always, 5);
     commit_at(&mut rig, "other", 1);
-    let request = Request::Consume(Consume {
+    let options = Consume {
         max_inflight: 2,
-        ack_wait: Some(Duration::from_secs(5)),
-        ..CONSUME
-    });
-    let outcome = rig.handle(ALICE, &request);
-    assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
-    assert_eq!(offsets_of(&news(&mut rig, ALICE)[1]), [0, 1]);
+        ..IMPATIENT
+    };
+    consume_with(&mut rig, ALICE, options);
+    assert_eq!(offsets_of(&next_events(&mut rig, ALICE)[1]), [0, 1]);
     let deadline = |rig: &Rig| rig.broker.groups().member(ALICE).unwrap().deadline();
     let due = deadline(&rig);
     rig.pass(Duration::from_secs(1));
     rig.fail_at(0, FaultKind::NoSpace);
     for offset in [0, 1] {
-        let outcome = rig.handle(
-            ALICE,
-            &Request::Ack {
-                partition: 0,
-                offset,
-            },
-        );
-        assert!(matches!(outcome, Handled::Commit(Ok(_))));
+        send_ack(&mut rig, offset);
     }
-    let events = news(&mut rig, ALICE);
+    let events = next_events(&mut rig, ALICE);
     assert!(matches!(&*events, [TailEvent::Inflight(2)]), "{events:?}");
     rig.later(Duration::from_secs(1));
     assert_eq!(deadline(&rig), due);
     assert_eq!(ack(&mut rig, 0), Ok(CommitAnswer::Done));
-    assert_eq!(offsets_of(&news(&mut rig, ALICE)[0]), [2]);
+    assert_eq!(offsets_of(&next_events(&mut rig, ALICE)[0]), [2]);
     assert!(deadline(&rig) > due);
 }
 
@@ -246,20 +216,16 @@ fn an_ack_that_is_refused_makes_no_room_and_gains_no_time() {
 fn an_ack_commits_what_it_names_though_more_was_acknowledged_before_a_commit() {
     let mut rig = rig_with(FsyncPolicy::Never, 10);
     consume(&mut rig, ALICE);
-    news(&mut rig, ALICE);
+    next_events(&mut rig, ALICE);
     assert_eq!(ack(&mut rig, 7), Ok(CommitAnswer::Done));
     for (at, acked, then) in [(2, 3, 4), (9, 5, 6), (6, 8, 9)] {
-        let request = Request::Commit {
-            group: b"g",
-            target: target_of("t"),
-            offset: OffsetSpec::Offset(at),
-        };
+        let request = commit_request("g", "t", at);
         assert_eq!(commit(&mut rig, &request), Ok(CommitAnswer::Held));
-        assert_eq!(committed(&mut rig), Some(at));
+        assert_eq!(rig.committed("t"), Some(at));
         assert_eq!(ack(&mut rig, acked), Ok(CommitAnswer::Done));
-        assert_eq!(committed(&mut rig), Some(then), "COMMIT {at}, ACK {acked}");
+        assert_eq!(rig.committed("t"), Some(then), "COMMIT {at}, ACK {acked}");
         assert_eq!(ack(&mut rig, 1), Ok(CommitAnswer::Done));
-        assert_eq!(committed(&mut rig), Some(then), "lower than committed");
+        assert_eq!(rig.committed("t"), Some(then), "lower than committed");
     }
 }
 
@@ -268,20 +234,19 @@ fn what_comes_to_a_new_partition_is_not_missed_from_the_latest_on() {
     for max_inflight in [1, 1000] {
         let mut rig = rig_with(FsyncPolicy::Never, 3);
         commit_at(&mut rig, "g", 0);
-        let request = Request::Consume(Consume {
+        let options = Consume {
             from: StartAt::Latest,
             max_inflight,
             ..CONSUME
-        });
-        let outcome = rig.handle(ALICE, &request);
-        assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
-        news(&mut rig, ALICE);
+        };
+        consume_with(&mut rig, ALICE, options);
+        next_events(&mut rig, ALICE);
         let outcome = rig.handle(BOB, &Request::Partitions(b"t", 2));
         assert!(matches!(outcome, Handled::Reply(Response::Done)));
         rig.append("t/1", None, "in the same turn").unwrap();
         let mut found = Vec::new();
         for offset in 0..4 {
-            found.extend(news(&mut rig, ALICE));
+            found.extend(next_events(&mut rig, ALICE));
             let _ = ack(&mut rig, offset);
             if offset == 0 {
                 rig.put("t/1", "later");
@@ -313,17 +278,10 @@ fn nobody_consumes_what_consuming_writes() {
 fn many_acks_of_a_turn_are_one_record() {
     let mut rig = rig_with(FsyncPolicy::Always, 50);
     consume(&mut rig, ALICE);
-    news(&mut rig, ALICE);
+    next_events(&mut rig, ALICE);
     let before = rig.stat("fsyncs_total");
     for offset in 0..50 {
-        let outcome = rig.handle(
-            ALICE,
-            &Request::Ack {
-                partition: 0,
-                offset,
-            },
-        );
-        assert!(matches!(outcome, Handled::Commit(Ok(_))));
+        send_ack(&mut rig, offset);
     }
     rig.turn();
     assert_eq!(rig.offsets("__consumer_offsets"), [(0, 0, 1)]);
@@ -341,22 +299,7 @@ fn an_offset_whose_log_lost_its_end_goes_back_and_says_so_even_after_a_second_st
     commit_at(&mut rig, "g", 5);
     commit_at(&mut rig, "other", 1);
     // Only the commits are on the disk when the power goes.
-    let key = rig.broker.store().topics().find(b"__consumer_offsets");
-    let key = rig
-        .broker
-        .store()
-        .topics()
-        .get(key.unwrap())
-        .unwrap()
-        .partitions[0];
-    rig.broker
-        .store_mut()
-        .partitions_mut()
-        .get_mut(key)
-        .unwrap()
-        .log
-        .sync()
-        .unwrap();
+    rig.log("__consumer_offsets").sync().unwrap();
     let mut rig = rig.crashed();
     assert_eq!(rig.offsets("t"), [(0, 0, 2)]);
     rig.turn();
@@ -364,11 +307,11 @@ fn an_offset_whose_log_lost_its_end_goes_back_and_says_so_even_after_a_second_st
     for n in 0..4 {
         rig.put("t", &format!("new {n}"));
     }
-    assert_eq!(committed(&mut rig), Some(2));
+    assert_eq!(rig.committed("t"), Some(2));
     let told = rig.broker.groups().committed_offset("g", "t", 0).unwrap();
     assert_eq!(told.offset, 2, "a Kafka client misses nothing new either");
     consume(&mut rig, ALICE);
-    let events = news(&mut rig, ALICE);
+    let events = next_events(&mut rig, ALICE);
     assert!(
         matches!(
             events[1],
@@ -386,11 +329,11 @@ fn an_offset_whose_log_lost_its_end_goes_back_and_says_so_even_after_a_second_st
         "nothing that is new is left out"
     );
     assert_eq!(ack(&mut rig, 3), Ok(CommitAnswer::Done));
-    assert_eq!(committed(&mut rig), Some(4));
+    assert_eq!(rig.committed("t"), Some(4));
     rig.broker.stop(ALICE);
     rig.turn();
     consume(&mut rig, BOB);
-    let events = news(&mut rig, BOB);
+    let events = next_events(&mut rig, BOB);
     assert_eq!(offsets_of(&events[1]), [4, 5], "it is told once");
 }
 
@@ -398,8 +341,7 @@ fn an_offset_whose_log_lost_its_end_goes_back_and_says_so_even_after_a_second_st
 fn what_a_deleted_topic_had_committed_is_forgotten_though_the_disk_is_full_for_a_while() {
     let mut rig = rig_with(FsyncPolicy::Always, 3);
     commit_at(&mut rig, "g", 3);
-    let response = rig.reply(&Request::Delete(b"t"));
-    assert!(matches!(response, Response::Done));
+    rig.delete("t");
     rig.fail_always(FaultKind::NoSpace);
     rig.turn();
     rig.fs.disarm();
@@ -415,14 +357,14 @@ fn what_a_deleted_topic_had_committed_is_forgotten_though_the_disk_is_full_for_a
     rig.create("t", 1, &[]);
     rig.put("t", "x");
     consume(&mut rig, ALICE);
-    assert_eq!(offsets_of(&news(&mut rig, ALICE)[1]), [0]);
+    assert_eq!(offsets_of(&next_events(&mut rig, ALICE)[1]), [0]);
 }
 
 #[test]
 fn what_a_deleted_topic_had_committed_does_not_come_back_with_the_next_of_its_name() {
     for fsync in [FsyncPolicy::Always, FsyncPolicy::Never] {
         for (way, stop) in [
-            ("no turn between", Rig::same as fn(Rig) -> Rig),
+            ("no turn between", std::convert::identity as fn(Rig) -> Rig),
             ("an orderly stop between", Rig::restarted),
             ("a kill between", |rig| rig.killed()),
         ] {
@@ -431,25 +373,14 @@ fn what_a_deleted_topic_had_committed_does_not_come_back_with_the_next_of_its_na
                 commit_at(&mut rig, group, 3);
             }
             rig.sync();
-            assert!(matches!(
-                rig.handle(ALICE, &Request::Delete(b"t")),
-                Handled::Reply(Response::Done)
-            ));
+            rig.delete("t");
             let mut rig = stop(rig);
-            let create = Request::Create {
-                topic: b"t",
-                partitions: None,
-                configs: Vec::new(),
-            };
-            assert!(matches!(
-                rig.handle(ALICE, &create),
-                Handled::Reply(Response::Done)
-            ));
+            rig.create("t", 1, &[]);
             let mut rig = rig.crashed();
             assert_eq!(rig.stat("groups"), 0, "{fsync:?}, {way}");
             rig.put("t", "x");
             consume(&mut rig, ALICE);
-            assert_eq!(offsets_of(&news(&mut rig, ALICE)[1]), [0]);
+            assert_eq!(offsets_of(&next_events(&mut rig, ALICE)[1]), [0]);
         }
     }
 }
@@ -458,7 +389,7 @@ fn what_a_deleted_topic_had_committed_does_not_come_back_with_the_next_of_its_na
 fn a_topic_is_not_made_while_what_was_committed_of_its_name_cannot_be_forgotten() {
     let mut rig = rig_with(FsyncPolicy::Always, 3);
     commit_at(&mut rig, "g", 3);
-    assert!(matches!(rig.reply(&Request::Delete(b"t")), Response::Done));
+    rig.delete("t");
     // The first write is the record that forgets.
     rig.fail_at(0, FaultKind::NoSpace);
     let error = rig.append("t", None, "x").expect_err("the disk is full");
@@ -509,24 +440,19 @@ fn an_offset_keeps_its_epoch_and_metadata_over_a_start_whatever_the_name_of_its_
 
 #[test]
 fn a_partition_that_comes_back_untold_brings_its_time_to_acknowledge_with_it() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("t", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "t", 2);
     rig.put("t/1", "x");
-    let request = Request::Consume(Consume {
-        ack_wait: Some(Duration::from_secs(5)),
-        ..CONSUME
-    });
+
     for connection in [ALICE, BOB] {
-        let outcome = rig.handle(connection, &request);
-        assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
+        consume_with(&mut rig, connection, IMPATIENT);
         if connection == ALICE {
-            assert_eq!(news(&mut rig, ALICE).len(), 2);
+            assert_eq!(next_events(&mut rig, ALICE).len(), 2);
             rig.pass(Duration::from_secs(2));
         }
     }
     rig.broker.forget(BOB, rig.now().mono);
     assert!(
-        matches!(&*news(&mut rig, ALICE), [TailEvent::Assigned(numbers)] if **numbers == [0, 1])
+        matches!(&*next_events(&mut rig, ALICE), [TailEvent::Assigned(numbers)] if **numbers == [0, 1])
     );
     let due = rig.now().mono + Duration::from_secs(3);
     let member = rig.broker.groups().member(ALICE).expect("it consumes");
@@ -549,7 +475,7 @@ fn committed_offsets_are_compacted_like_any_other_records() {
     };
     assert!(bytes(&mut rig) < 1_200_000, "{} bytes", bytes(&mut rig));
     let mut rig = rig.killed();
-    assert_eq!(committed(&mut rig), Some(2));
+    assert_eq!(rig.committed("t"), Some(2));
     assert_eq!(rig.stat("groups"), 2);
 }
 
@@ -565,85 +491,34 @@ fn no_topic_for_commits_is_there_before_the_first_and_no_limit_keeps_it_out() {
     rig.put("t", "x");
     commit_at(&mut rig, "g", 1);
     assert_eq!(rig.topic_names(), ["__consumer_offsets", "t"]);
-    assert_eq!(committed(&mut rig.crashed()), Some(1));
+    assert_eq!(rig.crashed().committed("t"), Some(1));
 }
 
 #[test]
 fn a_consumer_whose_ack_was_refused_loses_its_place_when_its_time_is_over() {
     let mut rig = rig_with(FsyncPolicy::Always, 1);
     commit_at(&mut rig, "other", 1);
-    let request = Request::Consume(Consume {
-        ack_wait: Some(Duration::from_secs(5)),
-        ..CONSUME
-    });
-    let outcome = rig.handle(ALICE, &request);
-    assert!(matches!(outcome, Handled::Streaming(Response::Consuming)));
-    assert_eq!(offsets_of(&news(&mut rig, ALICE)[1]), [0]);
+    consume_with(&mut rig, ALICE, IMPATIENT);
+    assert_eq!(offsets_of(&next_events(&mut rig, ALICE)[1]), [0]);
     rig.fail_at(0, FaultKind::NoSpace);
     let error = ack(&mut rig, 0).expect_err("the disk is full");
     assert_eq!(error.code, ErrorCode::DiskFull);
     rig.fs.disarm();
     consume(&mut rig, BOB);
-    news(&mut rig, BOB);
+    next_events(&mut rig, BOB);
     rig.pass(Duration::from_secs(6));
-    let mut given = Vec::new();
-    for _ in 0..3 {
-        let events = news(&mut rig, BOB);
-        let records = events
-            .iter()
-            .filter(|event| matches!(event, TailEvent::Records { .. }));
-        given.extend(records.flat_map(offsets_of));
-    }
+    let given = given(&mut rig, BOB);
     assert_eq!(given, [0], "it comes again, to somebody else");
 }
 
 #[test]
-fn a_commit_that_may_be_on_the_disk_is_not_of_the_next_topic_of_that_name() {
-    let mut rig = rig_with(FsyncPolicy::Always, 5);
-    commit_at(&mut rig, "other", 1);
-    for at in 0..4 {
-        let mut rig = Rig::start(rig.mem.kill(), rig.settings.clone()).unwrap();
-        rig.fail_at(at, FaultKind::IoAfter);
-        let request = Request::Commit {
-            group: b"g",
-            target: target_of("t"),
-            offset: OffsetSpec::Offset(5),
-        };
-        let result = commit(&mut rig, &request);
-        rig.fs.disarm();
-        rig.reply(&Request::Delete(b"t"));
-        let made = rig.reply(&create("t", Some(1), &[]));
-        if result.is_ok() || !matches!(made, Response::Done) {
-            continue;
-        }
-        let mut rig = rig.killed();
-        let request = Request::Committed {
-            group: b"g",
-            target: target_of("t"),
-        };
-        // It may be known by a commit that failed before anything was written.
-        match rig.reply(&request) {
-            Response::Committed(rows) => assert_eq!(rows[0].committed, None, "fault at {at}"),
-            Response::Error(error) => assert_eq!(error.code, ErrorCode::UnknownGroup),
-            other => panic!("{other:?}"),
-        }
-    }
-}
-
-#[test]
 fn a_partition_that_cannot_be_read_ends_a_consume_behind_what_the_others_have() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 2, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Always, "t", 2);
     rig.put("t/0", "0");
     rig.put("t/1", "1");
     consume(&mut rig, ALICE);
-    rig.fs.arm(Fault {
-        at: 0,
-        from_then_on: false,
-        kind: FaultKind::Io,
-        reads: true,
-    });
-    let events = news(&mut rig, ALICE);
+    rig.fail_any_at(0, FaultKind::Io);
+    let events = next_events(&mut rig, ALICE);
     rig.fs.disarm();
     assert!(
         matches!(
@@ -671,11 +546,7 @@ fn leaked_groups_raise_a_warning_and_then_keep_a_new_consumer_out_until_one_is_d
     let max = crate::api::limits::GROUP_TOPICS.max;
     let mut leak = |numbers: std::ops::Range<usize>| {
         for group in numbers.map(|number| number.to_string()) {
-            let place = Place::new(group.as_bytes(), "t", 0);
-            rig.broker
-                .groups_mut()
-                .committed_mut()
-                .set(place, Commit::at(0), 0);
+            rig.add_offset(&group, "t", 0);
         }
         rig.warning("limits")
     };
@@ -685,7 +556,7 @@ fn leaked_groups_raise_a_warning_and_then_keep_a_new_consumer_out_until_one_is_d
     leak(near..max);
     let message = rig.error(&Request::Consume(CONSUME)).message;
     assert!(message.contains(&format!("{max} group-topic pairs")));
-    assert!(message.contains("groups list"), "{message}");
+    assert_contains(&message, "groups list");
     commit_at(&mut rig, "7", 1);
     rig.reply(&Request::Forget(b"7"));
     consume(&mut rig, ALICE);

@@ -2,8 +2,9 @@
 
 use super::*;
 
-fn join(rig: &mut Rig, connection: ConnectionId, user: &str, token: u64) {
-    let token = Some((user.into(), token));
+fn join(rig: &mut Rig, connection: ConnectionId, user: &str, number: u64) {
+    let user = user.into();
+    let token = Some(crate::groups::Token { user, number });
     rig.broker.groups_mut().set_token(connection, token);
     consume(rig, connection);
 }
@@ -17,8 +18,7 @@ fn partitions(rig: &Rig, connection: ConnectionId) -> Option<Vec<u32>> {
 #[test]
 fn a_replacement_gets_the_partitions_of_its_former_connection() {
     for count in 1..=5 {
-        let mut rig = Rig::new(FsyncPolicy::Never);
-        rig.create("t", count, &[]);
+        let mut rig = Rig::with_topic(FsyncPolicy::Never, "t", count);
         join(&mut rig, ALICE, "alice", 1);
         join(&mut rig, BOB, "alice", 2);
         let before = [ALICE, BOB].map(|it| partitions(&rig, it));
@@ -32,8 +32,7 @@ fn a_replacement_gets_the_partitions_of_its_former_connection() {
 
 #[test]
 fn a_token_replaces_no_member_of_another_user() {
-    let mut rig = Rig::new(FsyncPolicy::Never);
-    rig.create("t", 1, &[]);
+    let mut rig = Rig::with_topic(FsyncPolicy::Never, "t", 1);
     join(&mut rig, ALICE, "alice", 1);
     join(&mut rig, BOB, "bob", 1);
     assert_eq!(partitions(&rig, ALICE), Some(vec![0]));

@@ -43,10 +43,13 @@ fn sync(rig: &mut Rig, joined: &Joined, own: &[u8]) -> Vec<u8> {
     let sender = membership(&joined.member, joined.generation);
     let assignments = [(&*joined.member, own)];
     let now = rig.now();
-    let at_once =
-        rig.broker
-            .as_coordinator()
-            .sync_group(ALICE, &sender, (None, None), &assignments, now);
+    let at_once = rig.broker.as_coordinator().sync_group(
+        ALICE,
+        &sender,
+        crate::groups::SyncProtocol::default(),
+        &assignments,
+        now,
+    );
     let parked = rig.broker.as_coordinator().take_member_answers().pop();
     rig.turn();
     match (at_once, parked) {
@@ -171,7 +174,7 @@ fn a_classic_member_is_not_assigned_a_topic_that_it_may_not_describe() {
     };
     let hidden = BTreeSet::from(["t".into()]);
     let mut coordinator = rig.broker.as_coordinator();
-    let joined = coordinator.join_group(ALICE, &request, &hidden, Some(1), rig.clock.now());
+    let joined = coordinator.join_group(ALICE, &request, &hidden, Some(1), None, rig.clock.now());
     assert!(matches!(joined, Some(Ok(_))));
     assert_eq!(send(rig, plain("new", 2)), Ok((3, None)));
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use super::members::join;
 use super::*;
 use crate::api::{
-    Code, CommittedOffset, GroupFault, GroupKind, GroupState, Heartbeat, HeartbeatFault,
-    MemberAnswer, Membership, PartitionSet,
+    Code, GroupFault, GroupKind, GroupState, Heartbeat, HeartbeatFault, MemberAnswer, Membership,
+    PartitionSet,
 };
 
 /// The epoch, and the assigned partition numbers if they were sent.
@@ -73,20 +73,6 @@ fn owning(rig: &mut Rig, member: &str, epoch: i32, numbers: &[u32]) -> Reply {
     )
 }
 
-fn commit(rig: &mut Rig, group: &str, target: &str, offset: i64) {
-    let committed = CommittedOffset {
-        offset,
-        epoch: -1,
-        metadata: "".into(),
-    };
-    let now = rig.now();
-    rig.broker
-        .as_coordinator()
-        .commit_offset(group, target_of(target), &committed, now)
-        .unwrap();
-    rig.turn();
-}
-
 fn wait(rig: &mut Rig, seconds: u64) {
     rig.pass(Duration::from_secs(seconds));
     rig.next();
@@ -94,9 +80,7 @@ fn wait(rig: &mut Rig, seconds: u64) {
 }
 
 fn with_topic() -> Rig {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 2, &[]);
-    rig
+    Rig::with_topic(FsyncPolicy::Always, "t", 2)
 }
 
 /// Member `a` has been asked to give partition 1 to `b`.
@@ -129,14 +113,11 @@ fn a_partition_moves_only_after_its_revocation_is_confirmed() {
 
 /// How many partitions the description of the first member has in topics that it names.
 fn described_partitions(rig: &mut Rig) -> usize {
-    let (mut identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
-    let mut gate = rig.broker.gate(now);
-    let caller = gate.caller(&mut identity);
-    let group = caller.group_details("g", GroupKind::Consumer).unwrap();
-    let partitions = group.members[0].assignment.iter();
-    partitions
-        .filter(|(id, _)| group.topics.contains_key(id))
-        .count()
+    rig.call(ALICE, |caller| {
+        let group = caller.group_details("g", GroupKind::Consumer).unwrap();
+        let topics = group.members[0].assignment.iter().map(|(id, _)| id);
+        topics.filter(|id| group.topics.contains_key(*id)).count()
+    })
 }
 
 #[test]
@@ -191,10 +172,10 @@ fn a_leave_and_an_unseen_topic_change_share_one_epoch() {
 
 #[test]
 fn the_brokers_heartbeat_interval_is_the_default_of_its_groups() {
-    let rig = &mut Rig::with(Settings {
-        configs: vec![("group.consumer.heartbeat.interval.ms".into(), "5000".into())],
-        ..settings(FsyncPolicy::Always)
-    });
+    let rig = &mut Rig::with_defaults(
+        FsyncPolicy::Always,
+        &[("group.consumer.heartbeat.interval.ms", "5000")],
+    );
     for (own, millis) in [
         (None, 5000),
         (Some(("consumer.session.timeout.ms", "3000")), 1000),
@@ -357,7 +338,7 @@ fn members_without_a_subscription_do_not_mix_and_an_empty_group_keeps_its_last_k
 #[test]
 fn a_member_joins_on_a_full_disk_and_is_stored_later() {
     let rig = &mut with_topic();
-    commit(rig, "g", "t/0", 0);
+    kafka_commit(rig, "g", "t/0", 0);
     rig.fail_at(0, FaultKind::NoSpace);
     assert_eq!(send(rig, first("a")), Ok((2, Some(vec![0, 1]))));
     assert_eq!(rig.crashed().broker.groups().group_summary(b"g").members, 0);
@@ -367,16 +348,15 @@ fn a_member_joins_on_a_full_disk_and_is_stored_later() {
 
 #[test]
 fn a_restart_moves_an_offset_back_only_if_its_log_lost_records() {
-    let rig = &mut Rig::new(FsyncPolicy::Never);
-    rig.create("t", 2, &[]);
+    let rig = &mut Rig::with_topic(FsyncPolicy::Never, "t", 2);
     send(rig, first("a")).unwrap();
     rig.put("t/0", "lost");
-    commit(rig, "g", "t/0", 1);
-    commit(rig, "g", "t/1", 100);
+    kafka_commit(rig, "g", "t/0", 1);
+    kafka_commit(rig, "g", "t/1", 100);
     let now = rig.now();
     rig.broker
         .store_mut()
-        .sync_state(crate::groups::OFFSETS, i64::MAX, now)
+        .sync_state(crate::groups::OFFSETS, crate::store::StateLog::END, now)
         .unwrap();
     let rig = &mut rig.crashed();
     assert_eq!(
@@ -391,17 +371,19 @@ fn a_restart_moves_an_offset_back_only_if_its_log_lost_records() {
     assert_eq!(send(rig, plain("a", 2)), Err(HeartbeatFault::UnknownMember));
 }
 
+fn topics_with_offsets(rig: &Rig, group: &str) -> Vec<String> {
+    let offsets = rig.broker.groups().committed_offsets(group);
+    offsets.into_keys().collect()
+}
+
 /// Group `g` has committed in these topics, in this order. Offsets are kept for two minutes.
 fn with_expiring_offsets(topics: &[&str]) -> Rig {
-    let configs = vec![("offsets.retention.minutes".to_owned(), "2".to_owned())];
-    let mut rig = Rig::with(Settings {
-        configs,
-        ..settings(FsyncPolicy::Never)
-    });
+    let configs = [("offsets.retention.minutes", "2")];
+    let mut rig = Rig::with_defaults(FsyncPolicy::Never, &configs);
     rig.create("t", 1, &[]);
     rig.create("old", 1, &[]);
     for topic in topics {
-        commit(&mut rig, "g", topic, 0);
+        kafka_commit(&mut rig, "g", topic, 0);
         wait(&mut rig, 1);
     }
     rig
@@ -418,11 +400,7 @@ fn a_live_group_loses_only_the_old_offsets_of_topics_that_it_does_not_read() {
         }
         let expected = topics.iter().filter(|topic| **topic == "t");
         assert!(
-            rig.broker
-                .groups()
-                .committed_offsets("g")
-                .keys()
-                .eq(expected),
+            topics_with_offsets(rig, "g").iter().eq(expected),
             "{topics:?}"
         );
     }
@@ -454,10 +432,7 @@ fn an_offset_that_a_transaction_has_staged_does_not_expire() {
             wait(rig, 30);
         }
         assert!(
-            rig.broker
-                .groups()
-                .committed_offsets("g")
-                .contains_key("old"),
+            topics_with_offsets(rig, "g").contains(&"old".into()),
             "{has_member}"
         );
     }
@@ -466,30 +441,17 @@ fn an_offset_that_a_transaction_has_staged_does_not_expire() {
 #[test]
 fn the_position_of_a_replay_lasts_as_long_as_its_queue_has_dead_letters() {
     let rig = &mut with_expiring_offsets(&[]);
-    let (mut identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
     let config = [(crate::api::share::DEAD_LETTER_TOPIC, "old")];
-    let mut gate = rig.broker.gate(now);
-    let altered = gate
-        .caller(&mut identity)
-        .alter_group_configs("q", &config, false);
+    let altered = rig.call(ALICE, |it| it.alter_group_configs("q", &config, false));
     altered.unwrap();
     for group in ["q.dlq-replay", "other.dlq-replay"] {
-        commit(rig, group, "old", 0);
+        kafka_commit(rig, group, "old", 0);
     }
     for _ in 0..8 {
         wait(rig, 30);
     }
-    assert_eq!(
-        rig.broker.groups().committed_offsets("q.dlq-replay").len(),
-        1
-    );
-    assert_eq!(
-        rig.broker
-            .groups()
-            .committed_offsets("other.dlq-replay")
-            .len(),
-        0
-    );
+    assert_eq!(topics_with_offsets(rig, "q.dlq-replay").len(), 1);
+    assert_eq!(topics_with_offsets(rig, "other.dlq-replay").len(), 0);
 }
 
 #[test]
@@ -499,11 +461,7 @@ fn a_group_expires_by_the_uptime_of_all_runs_and_not_by_downtime() {
         for topics in [1, 0] {
             rig = rig.after_downtime(Duration::from_hours(8 * 24), is_clean);
             wait(&mut rig, 70);
-            assert_eq!(
-                rig.broker.groups().committed_offsets("g").len(),
-                topics,
-                "{is_clean}"
-            );
+            assert_eq!(topics_with_offsets(&rig, "g").len(), topics, "{is_clean}");
         }
     }
 }
@@ -515,7 +473,7 @@ fn retention_counts_from_the_timeout_of_the_last_member() {
     wait(rig, 50);
     for (seconds, topics) in [(110, 1), (121, 0)] {
         wait(rig, seconds);
-        assert_eq!(rig.broker.groups().committed_offsets("g").len(), topics);
+        assert_eq!(topics_with_offsets(rig, "g").len(), topics);
     }
 }
 
@@ -546,10 +504,15 @@ fn every_view_has_the_same_lag_for_deleted_records_and_missing_commits() {
                 .eq(expected)
         );
         assert_eq!(
-            [0, 1].map(|n| rig.broker.group_progress(b"g", "t", n).unwrap().lag()),
+            [0, 1].map(|n| rig
+                .broker
+                .queries()
+                .progress_of(b"g", "t", n)
+                .unwrap()
+                .lag()),
             expected
         );
-        commit(rig, "g", "t/0", 1);
+        kafka_commit(rig, "g", "t/0", 1);
         rig.trim("t/0", 2);
     }
 }
@@ -566,7 +529,7 @@ fn many_groups_are_deleted_durably_with_one_sync() {
             },
         )
         .unwrap();
-        commit(rig, group, "t/0", 0);
+        kafka_commit(rig, group, "t/0", 0);
     }
     wait(rig, 45);
     let before = rig.broker.store().fsyncs();
@@ -616,7 +579,7 @@ fn only_a_group_that_subscribes_holds_partitions_in_which_it_has_no_offset() {
             send(&mut rig, plain("a", -1)).unwrap();
         }
         rig.put("t/0", "read");
-        commit(&mut rig, "g", "t/0", 1);
+        kafka_commit(&mut rig, "g", "t/0", 1);
         rig.put("t/1", "unread");
         let mut rig = super::built_in_retention::after_downtime(&rig, 8);
         assert_eq!(

@@ -21,17 +21,12 @@ impl Rig {
         let setting = ("num.partitions".into(), partitions.to_string());
         rig.settings.configs.push(setting);
         let mut rig = rig.restarted();
-        rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+        rig.set_queue(DEAD_LETTER_TOPIC, "dead");
         rig
     }
 
     fn reject_next_job(&mut self) {
-        let held = receipts(&self.jobs(1));
-        let reject = Ack::Reject {
-            reason: b"",
-            stderr: None,
-        };
-        self.ack_jobs(&held, reject).unwrap();
+        self.take_and_ack(1, REJECT);
         self.later(SECOND);
     }
 }
@@ -41,7 +36,7 @@ fn a_topic_gets_dead_letters_whatever_its_mark_says() {
     for mark in ["true", "false"] {
         let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 1);
         rig.create("dead", 1, &[("errors.deadletterqueue.group.enable", mark)]);
-        rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+        rig.set_queue(DEAD_LETTER_TOPIC, "dead");
         rig.reject_next_job();
         assert_eq!(rig.values("dead"), ["job 0"]);
     }
@@ -50,21 +45,21 @@ fn a_topic_gets_dead_letters_whatever_its_mark_says() {
 #[test]
 fn dead_letters_without_their_records_are_refused() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 0);
-    rig.configure_queue(COPY, "true").unwrap();
+    rig.set_queue(COPY, "true");
     let error = rig.configure_queue(COPY, "False").unwrap_err();
-    assert!(error.message.contains("=false is not supported"), "{error}");
+    assert_contains(&error.message, "=false is not supported");
 }
 
 #[test]
 fn a_rejected_job_waits_while_its_deleted_topic_must_not_be_created() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     rig.reply(&Request::Delete(b"dead"));
     let for_all_topics = keys::AUTO_CREATE_TOPICS.name();
     let setting = (for_all_topics.into(), "false".into());
     rig.settings.configs.push(setting);
     let mut rig = rig.restarted();
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     rig.reject_next_job();
     let mut rig = rig.restarted();
     rig.later(SECOND);
@@ -78,7 +73,7 @@ fn a_rejected_job_waits_while_its_deleted_topic_must_not_be_created() {
 fn kafkas_default_for_the_creation_of_dead_letter_topics_changes_nothing() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 1);
     rig.set_cluster_default(AUTO_CREATE, "false");
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     rig.reject_next_job();
     assert_eq!(rig.values("dead"), ["job 0"]);
 }
@@ -86,13 +81,13 @@ fn kafkas_default_for_the_creation_of_dead_letter_topics_changes_nothing() {
 #[test]
 fn a_prefix_restricts_new_names_but_does_not_stop_a_working_queue() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     rig.set_cluster_default(PREFIX, "dlq.");
     let error = rig.configure_queue(DEAD_LETTER_TOPIC, "other").unwrap_err();
     assert!(error.message.contains(PREFIX), "{error}");
     rig.reject_next_job();
     assert_eq!(rig.values("dead"), ["job 0"]);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dlq.jobs").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dlq.jobs");
 }
 
 #[test]
@@ -128,7 +123,7 @@ fn a_topic_that_was_written_changed_or_is_not_named_is_no_placeholder() {
         },
         |rig| drop(rig.alter("dead", &[("max.message.bytes", "1000")])),
         |rig| drop(rig.reply(&Request::Partitions(b"dead", 3))),
-        |rig| rig.configure_queue(DEAD_LETTER_TOPIC, "other").unwrap(),
+        |rig| rig.set_queue(DEAD_LETTER_TOPIC, "other"),
         |rig| {
             rig.reply(&Request::Delete(b"dead"));
             rig.create("dead", 2, &[]);
@@ -189,8 +184,7 @@ fn a_creation_that_meets_a_disk_error_can_be_repeated_on_a_placeholder() {
 fn a_placeholder_already_exists_for_settings_that_would_lose_dead_letters() {
     let mut rig = Rig::with_placeholder(2);
     for config in [("cleanup.policy", "compact"), ("record.version", "1")] {
-        let error = rig.error(&create("dead", None, &[config]));
-        assert_eq!(error.code, ErrorCode::TopicExists, "{error}");
+        rig.expect_error(&create("dead", None, &[config]), ErrorCode::TopicExists);
     }
 }
 

@@ -10,8 +10,7 @@ const LOCKS: &str = "share.partition.max.record.locks";
 impl Rig {
     /// The text of the finding that `q` has reached a limit.
     pub(super) fn limit_finding(&mut self) -> Option<String> {
-        let found = self.call(ALICE, |it| it.explain_group(b"q")).unwrap();
-        let mut concerns = found.diagnosis.into_concerns(b"q").into_iter();
+        let mut concerns = self.diagnosis("q").into_concerns(b"q").into_iter();
         let concern = concerns.find(|it| it.cause == Cause::QueueAtLimit);
         concern.map(|it| it.text)
     }
@@ -20,14 +19,14 @@ impl Rig {
 #[test]
 fn delayed_jobs_take_no_lock_and_their_retries_obey_the_limit_of_locks() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 7);
-    rig.configure_queue(BACKOFF, "10s").unwrap();
+    rig.set_queue(BACKOFF, "10s");
     for first in [0, 2, 4] {
         let jobs = rig.jobs(2);
         assert_eq!(delivered(&jobs), [(first, 1), (first + 1, 1)]);
         rig.ack_jobs(&receipts(&jobs), RELEASE).unwrap();
     }
     assert_eq!(rig.limit_finding(), None);
-    rig.configure_queue(LOCKS, "2").unwrap();
+    rig.set_queue(LOCKS, "2");
     rig.later(SECOND * 10);
     for first in [0, 2, 4] {
         let jobs = rig.jobs(9);
@@ -41,10 +40,9 @@ fn delayed_jobs_take_no_lock_and_their_retries_obey_the_limit_of_locks() {
 #[test]
 fn under_a_lowered_limit_of_locks_no_job_passes_a_delayed_one() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
-    rig.configure_queue(BACKOFF, "10s").unwrap();
-    rig.configure_queue(LOCKS, "1").unwrap();
-    let held = receipts(&rig.jobs(9));
-    rig.ack_jobs(&held, RELEASE).unwrap();
+    rig.set_queue(BACKOFF, "10s");
+    rig.set_queue(LOCKS, "1");
+    rig.take_and_ack(9, RELEASE);
     assert_eq!(delivered(&rig.jobs(9)), []);
     rig.later(SECOND * 10);
     assert_eq!(delivered(&rig.jobs(9)), [(0, 2)]);
@@ -54,7 +52,7 @@ fn under_a_lowered_limit_of_locks_no_job_passes_a_delayed_one() {
 fn a_partition_stops_at_the_limit_of_delayed_jobs_and_says_so() {
     let count = usize::try_from(DELAYED_JOBS_MAX).unwrap();
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", count + 1);
-    rig.configure_queue(BACKOFF, "10s").unwrap();
+    rig.set_queue(BACKOFF, "10s");
     rig.open_share_session();
     for _ in 0..DELAYED_JOBS_MAX / 2000 {
         let (offsets, _) = rig.acquired(2000, true).remove(0);
@@ -69,7 +67,7 @@ fn a_partition_stops_at_the_limit_of_delayed_jobs_and_says_so() {
 #[test]
 fn a_restart_begins_the_backoff_of_failed_jobs_again() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 2);
-    rig.configure_queue(BACKOFF, "10s").unwrap();
+    rig.set_queue(BACKOFF, "10s");
     let held = receipts(&rig.jobs(2));
     rig.ack_jobs(&held[..1], RELEASE).unwrap();
     let mut rig = rig.crashed();
@@ -81,12 +79,12 @@ fn a_restart_begins_the_backoff_of_failed_jobs_again() {
 #[test]
 fn a_lower_backoff_shortens_running_delays_but_not_a_workers_longer_one() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
-    rig.configure_queue(BACKOFF, "1h").unwrap();
+    rig.set_queue(BACKOFF, "1h");
     let held = receipts(&rig.jobs(2));
     rig.ack_jobs(&held[..1], RELEASE).unwrap();
     let delay = Duration::from_hours(2);
     rig.ack_jobs(&held[1..], Ack::Release { delay }).unwrap();
-    rig.configure_queue(BACKOFF, "2s").unwrap();
+    rig.set_queue(BACKOFF, "2s");
     rig.later(SECOND);
     assert_eq!(delivered(&rig.jobs(9)), []);
     rig.later(SECOND);

@@ -6,16 +6,12 @@ use crate::diagnosis::Cause;
 use crate::groups::{KEPT_RANGES_MAX, ShareId};
 
 const LIMIT: &str = "share.delivery.count.limit";
-const REJECT: Ack<'_> = Ack::Reject {
-    reason: b"no mail server",
-    stderr: None,
-};
 
 impl Rig {
     /// A queue that has kept the odd ones of so many jobs, and has accepted the others.
     pub(super) fn with_kept_jobs(fsync: FsyncPolicy, count: u32) -> Self {
         let mut rig = Self::with_jobs(fsync, "3", count as usize);
-        rig.configure_queue(LIMIT, "1").unwrap();
+        rig.set_queue(LIMIT, "1");
         let held = receipts(&rig.jobs(count));
         for (first, ack) in [(0, Ack::Accept), (1, REJECT)] {
             let half: Vec<_> = held.iter().copied().skip(first).step_by(2).collect();
@@ -24,7 +20,7 @@ impl Rig {
         rig
     }
 
-    fn share_id(&self) -> ShareId {
+    pub(super) fn share_id(&self) -> ShareId {
         self.broker.groups().shares().in_topic("q", "t")[&0]
     }
 
@@ -54,7 +50,7 @@ impl Rig {
 #[test]
 fn a_deliberate_rejection_keeps_a_job_only_in_its_last_delivery() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
-    rig.configure_queue(LIMIT, "2").unwrap();
+    rig.set_queue(LIMIT, "2");
     let held = receipts(&rig.jobs(4));
     rig.ack_jobs(&held[..1], REJECT).unwrap();
     rig.ack_jobs(&held[1..], RELEASE).unwrap();
@@ -75,8 +71,7 @@ fn a_deliberate_rejection_keeps_a_job_only_in_its_last_delivery() {
 fn jobs_that_a_kafka_client_rejects_in_their_first_delivery_are_kept() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
     rig.put("t", "new");
-    rig.configure_queue("share.auto.offset.reset", "earliest")
-        .unwrap();
+    rig.set_queue("share.auto.offset.reset", "earliest");
     rig.open_share_session();
     assert_eq!(rig.acquired(9, true), [(0..5, 1)]);
     rig.ack_ranges(&[(0..2, Ack::Accept), (2..5, Ack::Fail)])
@@ -91,7 +86,7 @@ fn jobs_that_a_kafka_client_rejects_in_their_first_delivery_are_kept() {
 #[test]
 fn replayed_jobs_get_a_fresh_count_and_survive_crashes_until_they_are_finished() {
     let mut rig = Rig::with_kept_jobs(FsyncPolicy::Always, 8);
-    rig.configure_queue(LIMIT, "5").unwrap();
+    rig.set_queue(LIMIT, "5");
     rig.change_kept(0..6, KeptAction::Replay);
     let queue = rig.queue();
     assert_eq!((queue.start, queue.ready, queue.kept), (1, 3, 1));
@@ -111,9 +106,8 @@ fn replayed_jobs_get_a_fresh_count_and_survive_crashes_until_they_are_finished()
 #[test]
 fn replayed_jobs_obey_the_limit_of_locks_and_reach_kafka_workers_in_order() {
     let mut rig = Rig::with_kept_jobs(FsyncPolicy::Never, 8);
-    rig.configure_queue(LIMIT, "9").unwrap();
-    rig.configure_queue("share.partition.max.record.locks", "3")
-        .unwrap();
+    rig.set_queue(LIMIT, "9");
+    rig.set_queue("share.partition.max.record.locks", "3");
     rig.put("t", "new");
     rig.open_share_session();
     assert_eq!(rig.acquired(9, true), [(8..9, 1)]);
@@ -128,7 +122,7 @@ fn replayed_jobs_obey_the_limit_of_locks_and_reach_kafka_workers_in_order() {
 #[test]
 fn a_dead_letter_topic_gets_the_kept_jobs_once_it_can_take_them() {
     let mut rig = Rig::with_kept_jobs(FsyncPolicy::Never, 6);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     rig.alter("dead", &[("cleanup.policy", "compact")]);
     rig.later(SECOND);
     assert_eq!((rig.queue().kept, rig.queue().lag()), (3, 0));
@@ -167,8 +161,7 @@ fn a_replayed_job_that_is_deleted_before_its_delivery_is_a_finding() {
     rig.trim("t", 2);
     rig.later(SECOND * 61);
     rig.turn();
-    let found = rig.call(ALICE, |it| it.explain_group(b"q")).unwrap();
-    let concerns = found.diagnosis.into_concerns(b"q");
+    let concerns = rig.diagnosis("q").into_concerns(b"q");
     let causes: Vec<_> = concerns.iter().map(|it| it.cause).collect();
     assert_eq!(causes, [Cause::FailedJobsLost]);
 }
@@ -176,22 +169,18 @@ fn a_replayed_job_that_is_deleted_before_its_delivery_is_a_finding() {
 #[test]
 fn a_replayed_job_that_is_compacted_before_its_delivery_is_a_finding() {
     for is_kafka in [false, true] {
-        let mut rig = Rig::new(FsyncPolicy::Always);
         let configs = [("cleanup.policy", "compact"), ("segment.bytes", "14")];
-        rig.create("t", 1, &configs);
-        rig.configure_queue(LIMIT, "1").unwrap();
+        let mut rig = Rig::with_configs(FsyncPolicy::Always, "t", &configs);
+        rig.set_queue(LIMIT, "1");
         for key in ["a", "b"] {
             rig.put_keyed("t", key, Some("old"));
         }
-        let held = receipts(&rig.jobs(2));
-        rig.ack_jobs(&held, REJECT).unwrap();
+        rig.take_and_ack(2, REJECT);
         rig.change_kept(0..2, KeptAction::Replay);
         for key in ["a", "c"] {
             rig.put_keyed("t", key, Some("new"));
         }
-        for _ in 0..10 {
-            rig.later(SECOND * 61);
-        }
+        rig.later_in_steps(10, SECOND * 61);
         if is_kafka {
             rig.open_share_session();
             assert_eq!(rig.acquired(1, true), [(1..2, 1)]);
@@ -199,8 +188,7 @@ fn a_replayed_job_that_is_compacted_before_its_delivery_is_a_finding() {
             assert_eq!(delivered(&rig.jobs(1)), [(1, 1)]);
         }
         assert_eq!(rig.stat("queue_lost_total"), 1);
-        let found = rig.call(ALICE, |it| it.explain_group(b"q")).unwrap();
-        let concerns = found.diagnosis.into_concerns(b"q");
+        let concerns = rig.diagnosis("q").into_concerns(b"q");
         assert!(concerns.iter().any(|it| it.cause == Cause::FailedJobsLost));
     }
 }
@@ -211,11 +199,8 @@ fn a_new_queue_or_topic_of_the_same_name_inherits_no_kept_job() {
         let mut rig = Rig::with_kept_jobs(FsyncPolicy::Always, 4);
         assert!(matches!(rig.reply(&request), Response::Done));
         let mut rig = rig.restarted();
-        for _ in 0..4 {
-            rig.put("t", "new");
-        }
-        let held = receipts(&rig.jobs(9));
-        rig.ack_jobs(&held, Ack::Accept).unwrap();
+        rig.put_many("t", 4, "new");
+        rig.take_and_ack(9, Ack::Accept);
         assert_eq!(rig.crashed().queue().kept, 0);
     }
 }
@@ -224,13 +209,10 @@ fn a_new_queue_or_topic_of_the_same_name_inherits_no_kept_job() {
 fn kept_jobs_beyond_a_lost_log_end_do_not_name_new_records() {
     let mut rig = Rig::with_kept_jobs(FsyncPolicy::Never, 4);
     // This syncs the state of the queue, but not the jobs.
-    rig.configure_queue(LIMIT, "9").unwrap();
+    rig.set_queue(LIMIT, "9");
     let mut rig = rig.crashed();
-    for _ in 0..4 {
-        rig.put("t", "new");
-    }
-    let held = receipts(&rig.jobs(9));
-    rig.ack_jobs(&held, Ack::Accept).unwrap();
+    rig.put_many("t", 4, "new");
+    rig.take_and_ack(9, Ack::Accept);
     assert_eq!(rig.restarted().queue().kept, 0);
 }
 

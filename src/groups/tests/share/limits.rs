@@ -13,22 +13,6 @@ fn with_scattered_accepts(count: u32) -> (Rig, Vec<Receipt>) {
     (rig, held)
 }
 
-fn state_log(rig: &mut Rig) -> &mut crate::storage::Log {
-    let (key, _) = rig
-        .broker
-        .store()
-        .logs()
-        .find_partition(target_of("__consumer_offsets/0"))
-        .unwrap();
-    &mut rig
-        .broker
-        .store_mut()
-        .partitions_mut()
-        .get_mut(key)
-        .unwrap()
-        .log
-}
-
 #[test]
 fn scattered_acknowledgements_write_linear_bytes_and_survive_a_crash() {
     let [small, large] = [100, 1000].map(|count| {
@@ -44,7 +28,7 @@ fn scattered_acknowledgements_write_linear_bytes_and_survive_a_crash() {
             delivered(&rig.crashed().jobs(count)),
             left.collect::<Vec<_>>()
         );
-        state_log(&mut rig).bytes()
+        rig.log("__consumer_offsets").bytes()
     });
     assert!(large < 12 * small, "{small} {large}");
 }
@@ -62,7 +46,7 @@ fn deleting_a_groups_topic_deletes_the_deltas_of_earlier_runs() {
         .unwrap();
     rig.turn();
     let mut records = crate::record::Records::new();
-    state_log(&mut rig)
+    rig.log("__consumer_offsets")
         .read_written(0, 1 << 20, &mut records)
         .unwrap();
     let last: std::collections::BTreeMap<_, _> = records
@@ -75,11 +59,11 @@ fn deleting_a_groups_topic_deletes_the_deltas_of_earlier_runs() {
     );
 }
 
-/// Adds 64 MiB to the unfinished records of another group.
-fn fill_spans(rig: &mut Rig, offset: i64) {
+/// Adds so many MiB to the unfinished records of another group.
+fn fill_spans(rig: &mut Rig, offset: i64, mib: usize) {
     let state = State::Failed {
         is_deliberate: false,
-        reason: vec![0; 64 << 20].into(),
+        reason: vec![0; mib << 20].into(),
         due: Duration::MAX,
     };
     let span = Span {
@@ -96,10 +80,10 @@ fn at_the_memory_limits_a_partition_delivers_one_record_at_a_time() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 6);
     rig.open_share_session();
     assert_eq!(rig.acquired(4, true), [(0..4, 1)]);
-    fill_spans(&mut rig, 0);
+    fill_spans(&mut rig, 0, 64);
     assert_eq!(delivered(&rig.jobs(9)), []);
     rig.ack_ranges(&[(0..1, Ack::Accept)]).unwrap();
-    fill_spans(&mut rig, 1);
+    fill_spans(&mut rig, 1, 64);
     assert_eq!(rig.ack_ranges(&[(1..2, Ack::Accept)]), Err(NOT_ACQUIRED));
     rig.ack_ranges(&[(1..4, RELEASE)]).unwrap();
     // The last record of a range needs no more memory.
@@ -113,22 +97,9 @@ fn at_the_memory_limits_a_partition_delivers_one_record_at_a_time() {
 #[test]
 fn delayed_jobs_take_locks_once_half_of_the_memory_is_used() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 6);
-    rig.configure_queue("share.partition.max.record.locks", "2")
-        .unwrap();
-    let held = receipts(&rig.jobs(2));
-    rig.ack_jobs(&held, Ack::Release { delay: SECOND }).unwrap();
-    let state = State::Failed {
-        is_deliberate: false,
-        reason: vec![0; 32 << 20].into(),
-        due: Duration::MAX,
-    };
-    let span = Span {
-        offsets: 0..1,
-        deliveries: 1,
-        state,
-        abandoned: None,
-    };
-    rig.broker.groups_mut().insert_span(span);
+    rig.set_queue("share.partition.max.record.locks", "2");
+    rig.take_and_ack(2, Ack::Release { delay: SECOND });
+    fill_spans(&mut rig, 0, 32);
     assert_eq!(delivered(&rig.jobs(9)), []);
     assert!(rig.limit_finding().unwrap().contains("share_record_bytes"));
 }

@@ -19,6 +19,10 @@ use crate::api::{Code, GroupKind, Heartbeat, RequestError, ShareFault};
 const RELEASE: Ack<'_> = Ack::Release {
     delay: Duration::ZERO,
 };
+const REJECT: Ack<'_> = Ack::Reject {
+    reason: b"no mail server",
+    stderr: None,
+};
 const NOT_ACQUIRED: Code = Code::Share(ShareFault::NotAcquired);
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -69,6 +73,27 @@ impl Rig {
         rig
     }
 
+    fn put_in_open_transaction(&mut self) {
+        let job = record(None, Some(b"open"));
+        self.call(BOB, |caller| {
+            assert!(caller.begin_transaction(None, None).unwrap());
+            let appended = caller.append_in_transaction(target_of("t"), &job, std::iter::empty());
+            appended.unwrap();
+        });
+        self.turn();
+    }
+
+    /// As [`Self::configure_queue`], for a valid setting.
+    fn set_queue(&mut self, name: &str, value: &str) {
+        self.configure_queue(name, value).unwrap();
+    }
+
+    /// Takes up to `max` jobs, and acknowledges them all in the same way.
+    fn take_and_ack(&mut self, max: u32, ack: Ack<'_>) {
+        let held = receipts(&self.jobs(max));
+        self.ack_jobs(&held, ack).unwrap();
+    }
+
     fn configure_queue(&mut self, name: &str, value: &str) -> Result<(), RequestError> {
         self.call(ALICE, |caller| {
             caller.alter_group_configs("q", &[(name, value)], false)
@@ -107,8 +132,7 @@ impl Rig {
     }
 
     fn open_share_session(&mut self) {
-        self.configure_queue("share.auto.offset.reset", "by_duration:P1DT0.5S")
-            .unwrap();
+        self.set_queue("share.auto.offset.reset", "by_duration:P1DT0.5S");
         let partition = self.first_partition();
         let join = Heartbeat {
             group: "q",
@@ -160,25 +184,12 @@ impl Rig {
 #[test]
 fn the_lag_includes_an_open_transaction_if_the_workers_read_it() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
-    let record = Payload::Record {
-        timestamp: None,
-        key: None,
-        value: Some(b"open"),
-        headers: &[],
-    };
-    rig.call(BOB, |caller| {
-        assert!(caller.begin_transaction(None, None).unwrap());
-        caller
-            .append_in_transaction(target_of("t"), &record, std::iter::empty())
-            .unwrap();
-    });
-    rig.turn();
+    rig.put_in_open_transaction();
     rig.jobs(5);
     assert_eq!(rig.queue().lag(), 1);
     rig.open_share_session();
     assert_eq!(rig.queue().lag(), 2);
-    rig.configure_queue("share.isolation.level", "read_committed")
-        .unwrap();
+    rig.set_queue("share.isolation.level", "read_committed");
     assert_eq!(rig.queue().lag(), 1);
 }
 
@@ -191,8 +202,7 @@ fn the_defaults_of_the_last_workers_are_shown_after_a_restart() {
         setting.unwrap().values.pop().unwrap().1
     };
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 2);
-    let held = receipts(&rig.jobs(1));
-    rig.ack_jobs(&held, Ack::Accept).unwrap();
+    rig.take_and_ack(1, Ack::Accept);
     let mut rig = rig.crashed();
     assert_eq!(isolation(&mut rig), "read_committed");
 
@@ -272,16 +282,14 @@ fn locks_and_delays_end_on_time() {
 #[test]
 fn the_retry_backoff_doubles_after_a_release_an_expiry_and_a_disconnect() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 1);
-    rig.configure_queue("share.retry.backoff.ms", "10s")
-        .unwrap();
+    rig.set_queue("share.retry.backoff.ms", "10s");
     let assert_delay = |rig: &mut Rig, seconds: u32| {
         rig.later(SECOND * (seconds - 1));
         assert_eq!(rig.queue().delayed, 1, "before {seconds} s");
         rig.later(SECOND);
         assert_eq!(rig.queue().ready, 1, "after {seconds} s");
     };
-    let held = receipts(&rig.jobs(1));
-    rig.ack_jobs(&held, RELEASE).unwrap();
+    rig.take_and_ack(1, RELEASE);
     assert_delay(&mut rig, 10);
 
     rig.jobs(1);
@@ -297,15 +305,11 @@ fn the_retry_backoff_doubles_after_a_release_an_expiry_and_a_disconnect() {
     assert_delay(&mut rig, 40);
 
     // A delivery that does not count is no failure.
-    let held = receipts(&rig.jobs(1));
-    rig.ack_jobs(&held, Ack::Postpone { delay: SECOND * 2 })
-        .unwrap();
+    rig.take_and_ack(1, Ack::Postpone { delay: SECOND * 2 });
     assert_delay(&mut rig, 2);
 
     // The worker's own delay applies if it is longer.
-    let held = receipts(&rig.jobs(1));
-    rig.ack_jobs(&held, Ack::Release { delay: SECOND * 90 })
-        .unwrap();
+    rig.take_and_ack(1, Ack::Release { delay: SECOND * 90 });
     assert_delay(&mut rig, 90);
     assert_eq!(delivered(&rig.jobs(1)), [(0, 5)]);
 }
@@ -320,8 +324,7 @@ fn the_retry_backoff_stops_doubling_at_twelve_hours() {
 #[test]
 fn one_slow_job_does_not_stop_its_partition() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 9);
-    rig.configure_queue("share.partition.max.record.locks", "2")
-        .unwrap();
+    rig.set_queue("share.partition.max.record.locks", "2");
     rig.jobs(1);
     for offset in 1..9 {
         let jobs = rig.jobs(9);
@@ -368,19 +371,7 @@ fn a_job_behind_an_open_transaction_wakes_only_the_first_waiter() {
         let jobs = rig.call(connection, |caller| caller.take(&waiting));
         assert!(jobs.unwrap().is_none());
     }
-    let record = Payload::Record {
-        timestamp: None,
-        key: None,
-        value: Some(b"open"),
-        headers: &[],
-    };
-    rig.call(BOB, |caller| {
-        assert!(caller.begin_transaction(None, None).unwrap());
-        caller
-            .append_in_transaction(target_of("t"), &record, std::iter::empty())
-            .unwrap();
-    });
-    rig.turn();
+    rig.put_in_open_transaction();
     assert_eq!(rig.ready(), [CAROL.0]);
     let jobs = rig.call(CAROL, |caller| caller.poll_take().unwrap());
     assert!(jobs.is_none());
@@ -391,19 +382,12 @@ fn a_job_behind_an_open_transaction_wakes_only_the_first_waiter() {
 fn a_rejected_job_is_finished_only_with_a_durable_dead_letter() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 1);
     rig.create("dead", 1, &[("max.message.bytes", "100")]);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     let held = receipts(&rig.jobs(1));
     assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "t").is_err());
     rig.alter("dead", &[("cleanup.policy", "compact")]);
     assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "dead").is_err());
-    rig.ack_jobs(
-        &held,
-        Ack::Reject {
-            reason: b"bad",
-            stderr: None,
-        },
-    )
-    .unwrap();
+    rig.ack_jobs(&held, REJECT).unwrap();
     let mut rig = rig.restarted();
     rig.turn();
     assert_eq!((rig.queue().failed, rig.jobs(1).records.len()), (1, 0));
@@ -416,17 +400,10 @@ fn a_rejected_job_is_finished_only_with_a_durable_dead_letter() {
 #[test]
 fn a_deleted_dead_letter_topic_is_created_again() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
     rig.reply(&Request::Delete(b"dead"));
     let held = receipts(&rig.jobs(2));
-    rig.ack_jobs(
-        &held,
-        Ack::Reject {
-            reason: b"",
-            stderr: None,
-        },
-    )
-    .unwrap();
+    rig.ack_jobs(&held, REJECT).unwrap();
     rig.later(SECOND);
     assert_eq!(rig.values("dead"), ["job 0", "job 1"]);
 }
@@ -434,11 +411,9 @@ fn a_deleted_dead_letter_topic_is_created_again() {
 #[test]
 fn state_beyond_a_lost_log_end_does_not_hide_new_records() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
-    let held = receipts(&rig.jobs(2));
-    rig.ack_jobs(&held, Ack::Accept).unwrap();
+    rig.take_and_ack(2, Ack::Accept);
     // This syncs the acknowledgements, but not the jobs.
-    rig.configure_queue("share.delivery.count.limit", "9")
-        .unwrap();
+    rig.set_queue("share.delivery.count.limit", "9");
     let mut rig = rig.crashed();
     rig.alter("t", &[("flush.messages", "1")]);
     rig.put("t", "new");
@@ -448,8 +423,7 @@ fn state_beyond_a_lost_log_end_does_not_hide_new_records() {
 #[test]
 fn deleted_records_topics_and_groups_leave_no_state() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
-    let held = receipts(&rig.jobs(2));
-    rig.ack_jobs(&held, RELEASE).unwrap();
+    rig.take_and_ack(2, RELEASE);
     rig.trim("t", 3);
     assert_eq!((rig.queue().start, rig.queue().lag()), (3, 1));
     assert_eq!(delivered(&rig.jobs(9)), [(3, 1)]);

@@ -78,8 +78,7 @@ fn unfinished_jobs_stay_until_the_queue_has_had_no_worker_for_five_weeks_of_upti
 fn a_worker_that_finds_no_job_keeps_its_queue_in_use_across_a_kill() {
     let mut rig = queue(0, &[]);
     rig.later(Duration::from_mins(1));
-    let jobs = receipts(&rig.jobs(1));
-    rig.ack_jobs(&jobs, Ack::Accept).unwrap();
+    rig.take_and_ack(1, Ack::Accept);
     for _ in 0..10 {
         rig.later(4 * DAY);
         assert_eq!(delivered(&rig.jobs(1)), []);
@@ -93,13 +92,8 @@ fn a_worker_that_finds_no_job_keeps_its_queue_in_use_across_a_kill() {
 fn a_dead_letter_stays_five_weeks_of_uptime_unless_it_is_replayed() {
     for is_replayed in [false, true] {
         let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
-        rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
-        let jobs = receipts(&rig.jobs(1));
-        let reject = Ack::Reject {
-            reason: b"",
-            stderr: None,
-        };
-        rig.ack_jobs(&jobs, reject).unwrap();
+        rig.set_queue(DEAD_LETTER_TOPIC, "dead");
+        rig.take_and_ack(1, REJECT);
         rig.later(SECOND);
         let position = i64::from(is_replayed);
         let place = Place::new(b"q.dlq-replay", "dead", 0);
@@ -120,13 +114,8 @@ fn a_kept_job_holds_its_record_for_five_weeks_of_uptime_after_it_failed() {
     let mut rig = queue(0, &[]);
     rig.later(5 * DAY);
     let jobs = receipts(&rig.jobs(1));
-    let reject = Ack::Reject {
-        reason: b"",
-        stderr: None,
-    };
-    rig.configure_queue("share.delivery.count.limit", "2")
-        .unwrap();
-    rig.ack_jobs(&jobs, reject).unwrap();
+    rig.set_queue("share.delivery.count.limit", "2");
+    rig.ack_jobs(&jobs, REJECT).unwrap();
     rig.later(SECOND);
     assert_eq!(rig.queue().kept, 1);
     let mut rig = after_downtime(&rig, 60);
@@ -152,12 +141,9 @@ fn a_queue_holds_a_partition_that_was_added_while_it_had_no_worker() {
 fn the_deletion_of_a_kept_job_is_no_use_of_its_queue() {
     let mut rig = queue(0, &[]);
     rig.later(Duration::from_mins(1));
-    let jobs = receipts(&rig.jobs(1));
-    rig.ack_jobs(&jobs, Ack::Fail).unwrap();
+    rig.take_and_ack(1, Ack::Fail);
     rig.later(SECOND);
-    for _ in 0..2 {
-        rig.later(36 * DAY);
-    }
+    rig.later_in_steps(2, 36 * DAY);
     assert_eq!((earliest(&mut rig), rig.queue().kept), (1, 0));
     rig.put("t", "second");
     assert_eq!(earliest(&mut after_downtime(&rig, 8)), 2);
@@ -179,12 +165,10 @@ fn a_take_by_a_clock_that_was_a_year_ahead_does_not_prolong_the_hold() {
 #[test]
 fn the_dead_letters_of_a_deleted_queue_go_although_the_broker_restarts() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
-    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
-    let jobs = receipts(&rig.jobs(1));
-    rig.ack_jobs(&jobs, Ack::Fail).unwrap();
+    rig.set_queue(DEAD_LETTER_TOPIC, "dead");
+    rig.take_and_ack(1, Ack::Fail);
     rig.later(SECOND);
-    let now = rig.now();
-    rig.broker.as_coordinator().delete_group(b"q", now).unwrap();
+    delete_group(&mut rig, "q").unwrap();
     for start in [0, 0, 1] {
         rig.later(13 * DAY);
         assert_eq!(rig.offsets("dead"), [(0, start, 1)]);

@@ -2,16 +2,11 @@
 
 use super::*;
 use crate::api::share::DeadLetterCount;
-use crate::broker::Diagnosis;
+
 use crate::diagnosis::{Cause, Rank};
 use crate::groups::KEPT_RANGES_MAX;
 use crate::util::work;
 use crate::util::work::Budget;
-
-const REJECT: Ack<'_> = Ack::Reject {
-    reason: b"no",
-    stderr: None,
-};
 
 impl Rig {
     /// The queues `q` and `other` read `t`, and share the dead-letter topic `dead`.
@@ -49,32 +44,15 @@ impl Rig {
             value: Some(value),
             headers: &crate::format::header_block([header].into_iter()),
         };
-        let now = self.now();
-        self.broker
-            .append(target_of("dead"), &payload, now)
-            .unwrap();
+        self.append_payload("dead", &payload).unwrap();
     }
 
     fn move_replay_to(&mut self, offset: i64) {
-        let commit = Request::Commit {
-            group: b"q.dlq-replay",
-            target: target_of("dead/0"),
-            offset: OffsetSpec::Offset(offset),
-        };
-        assert!(matches!(
-            self.handle(ALICE, &commit),
-            Handled::Commit(Ok(_))
-        ));
-        self.turn();
-    }
-
-    fn diagnosis_of(&mut self, queue: &str) -> Diagnosis {
-        let found = self.call(ALICE, |it| it.explain_group(queue.as_bytes()));
-        found.unwrap().diagnosis
+        self.commit("q.dlq-replay", "dead/0", offset);
     }
 
     fn letters(&mut self, queue: &str) -> u64 {
-        let count = self.diagnosis_of(queue).dead_letters.unwrap();
+        let count = self.diagnosis(queue).dead_letters.unwrap();
         assert!(!count.is_incomplete);
         count.letters
     }
@@ -91,7 +69,7 @@ impl Rig {
 
     /// The cause, rank and text of each finding about the failed jobs of `q`.
     fn failed_job_findings(&mut self) -> Vec<(Cause, Rank, String)> {
-        let concerns = self.diagnosis_of("q").into_concerns(b"q").into_iter();
+        let concerns = self.diagnosis("q").into_concerns(b"q").into_iter();
         let wanted = concerns.filter(|it| it.text.contains("failed jobs"));
         wanted.map(|it| (it.cause, it.rank, it.text)).collect()
     }
@@ -141,9 +119,8 @@ fn the_count_follows_a_topic_that_is_replaced_or_named_later() {
     for queue in ["q", "other"] {
         rig.name_dead_letter_topic(queue, "default");
     }
-    assert_eq!(rig.diagnosis_of("q").dead_letters, None);
-    rig.later(10 * SECOND);
-    rig.later(10 * SECOND);
+    assert_eq!(rig.diagnosis("q").dead_letters, None);
+    rig.later_in_steps(2, 10 * SECOND);
     assert_eq!(rig.broker.groups().dead_letter_deadline(), None);
 }
 
@@ -221,19 +198,19 @@ fn dead_letters_are_a_problem_for_an_hour_after_the_newest_and_never_get_an_all_
     let text = waiting_text(&rig, "20 dead letters", Duration::from_mins(59));
     let finding = |rank| [(Cause::DeadLetters, rank, text.clone())];
     assert_eq!(rig.failed_job_findings(), finding(Rank::Problem));
-    let diagnosis = rig.diagnosis_of("q");
+    let diagnosis = rig.diagnosis("q");
     assert_eq!(diagnosis.cause, Cause::DeadLetters);
     assert!(diagnosis.is_problem);
     assert!(diagnosis.evidence[0].starts_with("Topic dead has 20 dead letters"));
 
     rig.later(Duration::from_mins(1));
     assert_eq!(rig.failed_job_findings(), finding(Rank::Pattern));
-    let diagnosis = rig.diagnosis_of("q");
+    let diagnosis = rig.diagnosis("q");
     assert!(!diagnosis.is_problem && diagnosis.headline().contains("dead letters"));
 
     rig.move_replay_to(20);
     assert_eq!(rig.failed_job_findings(), []);
-    assert_eq!(rig.diagnosis_of("q").headline(), "is up to date");
+    assert_eq!(rig.diagnosis("q").headline(), "is up to date");
 }
 
 #[test]
@@ -264,14 +241,14 @@ fn kept_jobs_are_a_problem_for_as_long_as_they_wait_also_beside_another_state() 
     let text = waiting_text(&rig, "4 kept jobs", Duration::from_hours(48));
     let expected = [(Cause::JobsKept, Rank::Problem, text)];
     assert_eq!(rig.failed_job_findings(), expected);
-    let diagnosis = rig.diagnosis_of("q");
+    let diagnosis = rig.diagnosis("q");
     assert_eq!(
         (diagnosis.cause, diagnosis.kept),
         (Cause::JobsKept, Some(4))
     );
 
     rig.put("t", "waits");
-    assert_eq!(rig.diagnosis_of("q").cause, Cause::NoMembers);
+    assert_eq!(rig.diagnosis("q").cause, Cause::NoMembers);
     assert_eq!(rig.failed_job_findings(), expected);
 }
 
@@ -287,18 +264,15 @@ fn kept_jobs_that_retention_deletes_are_a_problem_for_a_while_without_any_worker
     let text = "Queue q has lost failed jobs that nobody had replayed: 4 jobs.";
     let expected = [(Cause::FailedJobsLost, Rank::Harm, text.to_owned())];
     assert_eq!(rig.failed_job_findings(), expected);
-    assert!(rig.diagnosis_of("q").is_problem);
+    assert!(rig.diagnosis("q").is_problem);
     rig.later(Duration::from_mins(15));
-    assert_eq!(rig.diagnosis_of("q").cause, Cause::UpToDate);
+    assert_eq!(rig.diagnosis("q").cause, Cause::UpToDate);
 }
 
 #[test]
 fn a_kept_job_beyond_the_limit_is_a_problem_of_its_own() {
     let mut rig = Rig::with_kept_jobs(FsyncPolicy::Never, 2);
-    let (id, now) = (
-        rig.broker.groups().shares().in_topic("q", "t")[&0],
-        rig.now(),
-    );
+    let (id, now) = (rig.share_id(), rig.now());
     let mut offsets = (3..).step_by(2);
     for (count, findings) in [(KEPT_RANGES_MAX - 1, 1), (1, 2)] {
         for offset in offsets.by_ref().take(count) {
@@ -307,12 +281,9 @@ fn a_kept_job_beyond_the_limit_is_a_problem_of_its_own() {
         }
         assert_eq!(rig.failed_job_findings().len(), findings);
     }
-    let concerns = rig.diagnosis_of("q").into_concerns(b"q").into_iter();
+    let concerns = rig.diagnosis("q").into_concerns(b"q").into_iter();
     let mut losses = concerns.filter(|it| it.rank.severity() == "problem");
     let loss = losses.find(|it| it.cause == Cause::FailedJobsLost).unwrap();
     let evidence = loss.evidence.unwrap();
-    assert!(
-        evidence.contains("dropped 1 kept job in topic t"),
-        "{evidence}"
-    );
+    assert_contains(&evidence, "dropped 1 kept job in topic t");
 }

@@ -160,9 +160,9 @@ fn committing_and_deleting_many_offsets_takes_several_turns() {
     for (request, after_one_turn, at_end) in [(commits(3, 50), 1, 3), (encoded(&delete, 0), 2, 0)] {
         rig.connect(request);
         rig.turn();
-        assert_eq!(rig.server.broker.commit_counts().0, after_one_turn);
+        assert_eq!(rig.server.broker.groups().committed().len(), after_one_turn);
         rig.settle();
-        assert_eq!(rig.server.broker.commit_counts().0, at_end);
+        assert_eq!(rig.server.broker.groups().committed().len(), at_end);
     }
 }
 

@@ -8,10 +8,10 @@ const PAUSE: Duration = Duration::from_millis(1);
 fn slow_rig() -> (Rig, MemFs) {
     let files = MemFs::new();
     let mut rig = Rig::on(FaultFs::new(files.clone()).disk(), Settings::new("/data"));
-    rig.server.broker.use_small_journal(1 << 16);
+    rig.server.broker.store_mut().use_small_journal(1 << 16);
     rig.lines("CREATE t record.version=3\nPUT t old\n");
     rig.pass_seconds(2);
-    rig.server.broker.force_slow_syncs(8 * PAUSE);
+    rig.server.broker.store_mut().force_slow_syncs(8 * PAUSE);
     (rig, files)
 }
 

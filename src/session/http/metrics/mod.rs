@@ -347,7 +347,8 @@ fn write_times(times: Times<'_>, out: &mut Vec<u8>) {
 }
 
 fn write_omitted(limits: Limits, partitions: u64, caller: &Caller<'_>, out: &mut Vec<u8>) {
-    let (groups, commits) = caller.lag_counts(limits.commits);
+    let counts = caller.lag_counts(limits.commits);
+    let (groups, commits) = (counts.groups, counts.lags);
     let (mut shown, mut shown_groups) = (limits, limits.commits);
     if !(caller.sees_all(ResourceType::Topic) && caller.sees_all(ResourceType::Group)) {
         shown.partitions = caller.partitions_from("", 0).take(shown.partitions).count();

@@ -125,7 +125,7 @@ impl Retention {
         let mut keys: Vec<_> = large.collect();
         keys.order_by_key(|key| Reverse(bytes(key)));
         for &key in &keys {
-            self.ask(key, Rules::Release);
+            self.request(key, Rules::Release);
         }
         !keys.is_empty()
     }
@@ -168,7 +168,7 @@ impl Retention {
                  only free={room}"
             );
             self.held.absent_floors.insert(key, floor);
-            self.ask(key, Rules::All);
+            self.request(key, Rules::All);
         }
         is_exceeded
     }

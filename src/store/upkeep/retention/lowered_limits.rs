@@ -388,7 +388,7 @@ impl Retention {
         }
         let mut changes = Vec::new();
         for limit in &state.limits {
-            let [earlier, value] = limit.values().map(|it| limit_in_words(limit.name, it));
+            let [earlier, value] = limit.values().map(|it| describe_limit(limit.name, it));
             changes.push(format!("{} from {earlier} to {value}", limit.name));
         }
         let (changes, remedy) = (changes.join(" and "), remedy(&state.limits));
@@ -429,7 +429,7 @@ fn remedy(limits: &[Lowered]) -> String {
         .join(" and ")
 }
 
-fn limit_in_words(name: &str, value: String) -> String {
+fn describe_limit(name: &str, value: String) -> String {
     match (name, value.parse()) {
         _ if value == DEFAULT => "the built-in default".to_owned(),
         (TOTAL_BYTES, Ok(0)) => "unlimited".to_owned(),

@@ -131,7 +131,7 @@ impl Retention {
     }
 
     /// Requests a check of one partition before the next pass.
-    pub(in crate::store) fn ask(&mut self, key: PartitionKey, rules: Rules) {
+    pub(in crate::store) fn request(&mut self, key: PartitionKey, rules: Rules) {
         if self.requested.insert((key, rules)) {
             self.left.push_back((key, rules));
         }
@@ -319,7 +319,7 @@ mod tests {
     fn repeated_requests_queue_a_partition_once() {
         let mut retention = Retention::new(Duration::ZERO);
         for key in [0, 1, 0, 1] {
-            retention.ask(PartitionKey(key), Rules::All);
+            retention.request(PartitionKey(key), Rules::All);
         }
         assert_eq!(retention.left.len(), 2);
     }

@@ -74,7 +74,7 @@ impl Retention {
         logs.context.is_space_short.set(is_short);
         if is_short {
             for key in std::mem::take(&mut self.room.backlogs) {
-                self.ask(key, Rules::All);
+                self.request(key, Rules::All);
             }
         }
         self.seal_largest_tables(logs, disk_room.min(self.total_room(logs)));
@@ -102,7 +102,7 @@ impl Retention {
         while left > total / 2
             && let Some((bytes, key)) = tables.pop()
         {
-            self.ask(key, Rules::SealTable);
+            self.request(key, Rules::SealTable);
             left -= bytes;
         }
     }

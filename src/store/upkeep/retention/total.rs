@@ -71,7 +71,8 @@ struct Allowance {
     /// It ends when the broker's count of deleted bytes reaches this.
     retired_bytes: u64,
     /// It also ends with a change of topics or a slice of compaction, which free space too.
-    changes: (u64, u64),
+    topics_version: u64,
+    cleaner_slices: u64,
 }
 
 /// Bytes of all logs, by what retention may do with them.
@@ -248,7 +249,7 @@ impl Retention {
                 // It cannot be deleted; ranking it again would never end.
                 Progress::Nothing => return Some(progress),
                 // Renames that have begun must finish, whatever the total comes to.
-                Progress::Waiting => self.ask(key, Rules::LogStart),
+                Progress::Waiting => self.request(key, Rules::LogStart),
                 Progress::Deleted => {}
             }
         }
@@ -283,8 +284,12 @@ impl Retention {
 
     /// Leaves what was appended during this check to the next one, so that a check ends under any load.
     fn is_over_total(&self, scope: &Scope<'_>, allowance: &mut Allowance) -> bool {
-        let changes = (scope.logs.topics.version(), scope.cleaner.metrics.slices);
-        if allowance.changes == changes && self.deleted.bytes < allowance.retired_bytes {
+        let topics_version = scope.logs.topics.version();
+        let cleaner_slices = scope.cleaner.metrics.slices;
+        if allowance.topics_version == topics_version
+            && allowance.cleaner_slices == cleaner_slices
+            && self.deleted.bytes < allowance.retired_bytes
+        {
             return true;
         }
         let checked = scope
@@ -296,7 +301,8 @@ impl Retention {
         let retired_bytes = self.deleted.bytes + excess / 2;
         *allowance = Allowance {
             retired_bytes,
-            changes,
+            topics_version,
+            cleaner_slices,
         };
         excess > 0
     }

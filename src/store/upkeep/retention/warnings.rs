@@ -12,6 +12,14 @@ const NAMED_TOPICS: usize = 5;
 /// Active segments that hold less than this in a topic are not worth a warning.
 const OVERRUN_BYTES_MIN: u64 = 4 << 20;
 
+/// The topics that a warning is about.
+struct Listing {
+    /// Such as "7 topics".
+    topics: String,
+    /// A name or a command for each of the first few.
+    entries: String,
+}
+
 impl Logs {
     pub(crate) fn old_timestamps_warning(&self, now: Now) -> Option<String> {
         let warnings = [self.timestamps_of_1970(now), self.expired_on_arrival(now)];
@@ -41,29 +49,29 @@ impl Logs {
     }
 
     fn timestamps_of_1970(&self, now: Now) -> Option<String> {
-        let (topics, names) = self.topic_entries(|topic| {
+        let Listing { topics, entries } = self.topic_entries(|topic| {
             self.loses_records_of_1970(topic, now)
                 .then(|| topic.name.to_string())
         })?;
         Some(format!(
-            "records arrived in {topics} ({names}) with timestamps in 1970, as when a producer gives seconds instead of milliseconds, so retention has deleted them or is about to. \
+            "records arrived in {topics} ({entries}) with timestamps in 1970, as when a producer gives seconds instead of milliseconds, so retention has deleted them or is about to. \
              Fix the producer, and then produce these records again"
         ))
     }
 
     fn expired_on_arrival(&self, now: Now) -> Option<String> {
-        let (topics, commands) = self.alter_commands(|topic| {
+        let Listing { topics, entries } = self.alter_commands(|topic| {
             (self.loses_late_records(topic, now) && !self.loses_records_of_1970(topic, now))
                 .then(|| self.backfill_option(topic, now))
         })?;
         Some(format!(
             "records arrived in {topics} with timestamps older than retention.ms, so retention has deleted them or is about to. \
-             To keep such records, run {commands}. Then produce the deleted ones again"
+             To keep such records, run {entries}. Then produce the deleted ones again"
         ))
     }
 
     pub(crate) fn active_segment_warning(&self, now: Now) -> Option<String> {
-        let (topics, commands) = self.alter_commands(|topic| {
+        let Listing { topics, entries } = self.alter_commands(|topic| {
             let by_size = self.segment_option(topic, "segment.bytes", |log| {
                 log.retention().advised_segment_bytes()
             });
@@ -76,7 +84,7 @@ impl Logs {
         // On a full disk, these commands would look like a remedy, but they free nothing now.
         let advice = match self.low_space() {
             Some(_) => "Free disk space first".to_owned(),
-            None => format!("To start new segments sooner, preview {commands}"),
+            None => format!("To start new segments sooner, preview {entries}"),
         };
         Some(format!(
             "the active segments of {topics} keep far more than retention.bytes or retention.ms allows, because retention deletes only whole segments. \
@@ -98,15 +106,12 @@ impl Logs {
     }
 
     /// Counts the topics that need options of `topics alter`, and lists the commands for the first few.
-    fn alter_commands(
-        &self,
-        options: impl Fn(&Topic) -> Option<String>,
-    ) -> Option<(String, String)> {
+    fn alter_commands(&self, options: impl Fn(&Topic) -> Option<String>) -> Option<Listing> {
         self.topic_entries(|topic| Some(alter_command(&topic.name, &options(topic)?)))
     }
 
     /// Counts the topics that have an entry, and lists the first few entries.
-    fn topic_entries(&self, entry: impl Fn(&Topic) -> Option<String>) -> Option<(String, String)> {
+    fn topic_entries(&self, entry: impl Fn(&Topic) -> Option<String>) -> Option<Listing> {
         let topics = self.topics.iter().filter(|topic| !is_internal(&topic.name));
         let mut all = topics.filter_map(entry);
         let mut entries: Vec<_> = all.by_ref().take(NAMED_TOPICS).collect();
@@ -115,7 +120,10 @@ impl Logs {
         if unnamed > 0 {
             entries.push(format!("and check again for {unnamed} more"));
         }
-        (count > 0).then(|| (counted(count, "topic"), entries.join(", ")))
+        (count > 0).then(|| Listing {
+            topics: counted(count, "topic"),
+            entries: entries.join(", "),
+        })
     }
 }
 

@@ -2,36 +2,35 @@
 //! written for Kafka may create it afterwards. Until it is written or changed, the topic is therefore
 //! only a placeholder, which takes the partitions and settings of such a request.
 
-use super::dead_letters::{TOPIC_CONFIGS, check_keeps_dead_letters};
+use super::Broker;
 use crate::api::{ConnectionId, ErrorCode, Now, RequestError};
 use crate::configs::Overrides;
-use crate::groups::coordinator::Coordinator;
-use crate::groups::queries::GroupQueries;
+use crate::groups::{DEAD_LETTER_CONFIGS, check_keeps_dead_letters};
 use crate::storage::Log;
 use crate::store::{Handled, Topic};
 
 /// The requested settings, and those of a new dead-letter topic that they leave open.
 fn with_topic_configs<'a>(configs: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     let is_open = |(name, _): &(&str, &str)| configs.iter().all(|(given, _)| given != name);
-    let open = TOPIC_CONFIGS.into_iter().filter(is_open);
+    let open = DEAD_LETTER_CONFIGS.into_iter().filter(is_open);
     configs.iter().copied().chain(open).collect()
 }
 
-impl<'a> GroupQueries<'a> {
-    fn placeholder(self, name: &[u8]) -> Option<&'a Topic> {
+impl Broker {
+    fn placeholder(&self, name: &[u8]) -> Option<&Topic> {
         let topic = self.store.topics().named(name)?;
         // Offsets are not reused, so a topic that was written and then emptied ends above 0.
         let is_unwritten = |log: &Log| !log.is_offline() && log.log_end_offset() == 0;
-        let is_placeholder = topic.overrides == Overrides::of_topic(TOPIC_CONFIGS).ok()?
+        let is_placeholder = topic.overrides == Overrides::of_topic(DEAD_LETTER_CONFIGS).ok()?
             && topic.partition_count() <= self.store.partitions_of_new_topic()
             && self.store.logs().logs_of(topic).all(is_unwritten)
-            && self.groups.configs.is_dead_letter_topic(name);
+            && self.groups.configs().is_dead_letter_topic(name);
         is_placeholder.then_some(topic)
     }
 
-    /// Whether [`Coordinator::create_requested_topic`] would succeed. Nothing is changed.
-    pub(crate) fn check_requested_topic(
-        self,
+    /// Whether [`Self::create_requested_topic`] would succeed. Nothing is changed.
+    pub(super) fn check_requested_topic(
+        &self,
         name: &[u8],
         partitions: Option<u32>,
         configs: &[(&str, &str)],
@@ -51,11 +50,9 @@ impl<'a> GroupQueries<'a> {
         self.store
             .check_limits(&topic.name, partitions.unwrap_or(had), had)
     }
-}
 
-impl Coordinator<'_> {
     /// CREATE.
-    pub(crate) fn create_requested_topic(
+    pub(super) fn create_requested_topic(
         &mut self,
         connection: ConnectionId,
         name: &[u8],
@@ -64,11 +61,10 @@ impl Coordinator<'_> {
         now: Now,
     ) -> Result<Handled, RequestError> {
         self.store.complete_creation(name, now);
-        let Some(had) = self.queries().placeholder(name).map(Topic::partition_count) else {
+        let Some(had) = self.placeholder(name).map(Topic::partition_count) else {
             return self.create_topic(Some(connection), name, partitions, configs, now);
         };
-        self.queries()
-            .check_requested_topic(name, partitions, configs)?;
+        self.check_requested_topic(name, partitions, configs)?;
         let configs = &with_topic_configs(configs);
         match partitions {
             Some(count) if count > had => self

@@ -1,4 +1,4 @@
-//! Committed offsets that are forgotten in memory and not yet on the disk.
+//! Committed offsets that are deleted in memory and not yet on the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -10,17 +10,17 @@ use crate::util::work;
 /// The offsets of a deleted topic, by group.
 type Deleted = Vec<(Rc<[u8]>, BTreeMap<u32, Entry>)>;
 
-/// The keys of forgotten offsets, until a null value is written for each.
+/// The keys of deleted offsets, until a null value is written for each.
 #[derive(Debug, Default)]
-pub(in crate::groups) struct Forgotten {
+pub(in crate::groups) struct Tombstones {
     by_topic: BTreeMap<Rc<str>, BTreeSet<Box<[u8]>>>,
     /// Offsets whose keys are built only when they are written: one topic can have a million.
     deleted: BTreeMap<Rc<str>, Deleted>,
-    /// The offset behind the last null value in `__consumer_offsets`.
+    /// The offset after the last null value in `__consumer_offsets`.
     end: i64,
 }
 
-impl Forgotten {
+impl Tombstones {
     /// Whether all are written.
     pub(in crate::groups) fn is_empty(&self) -> bool {
         self.by_topic.is_empty() && self.deleted.is_empty()
@@ -118,7 +118,7 @@ impl Forgotten {
         self.end = self.end.max(offset);
     }
 
-    /// Once the log is durable up to this offset, no forgotten offset comes back with a start.
+    /// Once the log is durable up to this offset, no deleted offset comes back with a start.
     pub(in crate::groups) fn end(&self) -> i64 {
         self.end
     }
