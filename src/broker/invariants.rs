@@ -9,6 +9,7 @@ const RECOUNT_INTERVAL_TURNS: u64 = 8;
 impl Broker {
     pub(crate) fn check_invariants(&self) {
         self.store.check_invariants();
+        self.groups.check_skipped_partitions(&self.store);
         if self.store.turn().is_multiple_of(RECOUNT_INTERVAL_TURNS) {
             self.store.check_totals();
             self.check_coordinators();

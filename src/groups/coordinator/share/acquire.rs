@@ -150,34 +150,51 @@ impl Coordinator<'_> {
         None
     }
 
-    fn begin_visits(&self, scope: Scope<'_>, request: &Acquisition<'_>) -> Unvisited {
-        let shares = &self.groups.shares;
+    fn begin_visits(&mut self, scope: Scope<'_>, request: &Acquisition<'_>) -> Unvisited {
         match scope {
-            Scope::Topic(take) => Unvisited::Round(shares.round(&take.group, &take.topic)),
+            Scope::Topic(take) => {
+                let shares = &mut self.groups.shares;
+                for key in self.store.waiters_mut().growth.take_grown() {
+                    work::charge(PARTITION_WORK);
+                    shares.note_growth(key);
+                }
+                Unvisited::Round(shares.round(&take.group, &take.topic))
+            }
             Scope::Listed(ids) => {
                 work::charge(ids.len() * PARTITION_WORK);
                 let mut ready = ids.to_vec();
                 ready.retain(|&id| self.may_deliver(id, &request.config, request.isolation));
-                shares.turns.sort(&mut ready);
+                self.groups.shares.turns.sort(&mut ready);
                 Unvisited::Ready(ready.into_iter())
             }
         }
     }
 
-    /// Adds the number of partitions that it tests to `tested`.
+    /// Adds the number of partitions that it tests to `tested`, and sets the drained ones aside.
     fn next_ready_partition(
-        &self,
+        &mut self,
         unvisited: &mut Unvisited,
         request: &Acquisition<'_>,
         tested: &mut usize,
     ) -> Option<ShareId> {
-        match unvisited {
-            Unvisited::Round(round) => self.groups.shares.turns.find(round.as_mut()?, |id| {
-                *tested += 1;
-                self.may_deliver(id, &request.config, request.isolation)
-                    && !self.store.logs().is_offline(id.key)
-            }),
-            Unvisited::Ready(ready) => ready.next(),
+        let round = match unvisited {
+            Unvisited::Round(round) => round.as_mut()?,
+            Unvisited::Ready(ready) => return ready.next(),
+        };
+        loop {
+            let id = self.groups.shares.turns.next(round)?;
+            *tested += 1;
+            let log = self.store.logs().log(id.key);
+            let Some(log) = log.filter(|log| !log.is_offline()) else {
+                continue;
+            };
+            if self.next_candidate(id, request).is_some() {
+                return Some(id);
+            }
+            if self.groups.shares.is_drained(id, log.high_watermark()) {
+                self.groups.shares.set_aside(id);
+                self.store.waiters_mut().growth.watch(id.key);
+            }
         }
     }
 

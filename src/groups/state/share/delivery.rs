@@ -369,7 +369,7 @@ impl Shares {
             self.note_offsets(id, &span.offsets);
             self.dirty.insert(id);
         }
-        self.woken.insert(id);
+        self.note_ready(id);
         self.spans.insert(id, Span { state, ..span });
         unlocked
     }

@@ -1,6 +1,8 @@
 //! Recounts the partitions of share groups, and checks their sessions and unfinished records.
 
 use super::{SharePartition, Shares};
+use crate::groups::state::Groups;
+use crate::store::Store;
 
 impl Shares {
     pub(in crate::groups::state) fn check_invariants(&self) {
@@ -9,9 +11,28 @@ impl Shares {
             self.partition_bytes, bytes,
             "the memory of share partitions is miscounted"
         );
-        self.turns.check_invariants(&self.partitions);
+        self.check_turns();
         self.sessions.check_invariants();
         self.spans.check_invariants();
         self.check_backlogs();
+    }
+}
+
+impl Groups {
+    /// A partition that TAKE skips must have no job, and must return with its next append.
+    pub(crate) fn check_skipped_partitions(&self, store: &Store) {
+        let (shares, growth) = (&self.shares, &store.waiters().growth);
+        for id in shares.ids_aside().filter(|id| !growth.has_grown(id.key)) {
+            assert!(growth.is_watched(id.key), "{id:?} would miss an append");
+            let log = store.logs().log(id.key).filter(|log| !log.is_offline());
+            if let Some((partition, log)) = shares.get(id).zip(log) {
+                let (end, config) = (log.high_watermark(), self.configs.share(&partition.group));
+                let jobs = shares.candidate(id, end, &config);
+                assert!(
+                    jobs.is_none() && shares.is_drained(id, end),
+                    "{partition:?} is skipped, but has {jobs:?} below {end}"
+                );
+            }
+        }
     }
 }

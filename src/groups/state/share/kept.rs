@@ -266,7 +266,7 @@ impl Shares {
         self.backlogs.change(id, |backlog| {
             backlog.offered.insert(offsets, &Failure::default());
         });
-        self.woken.insert(id);
+        self.note_ready(id);
     }
 
     /// Whether [`Self::offer`] may add so many jobs. Half of the memory is reserved for kept jobs.

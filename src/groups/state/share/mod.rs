@@ -416,19 +416,6 @@ impl Shares {
         })
     }
 
-    /// Begins a pass over a group's partitions of a topic. `None` if it has none.
-    pub(in crate::groups) fn round(&self, group: &str, topic: &str) -> Option<turns::Round> {
-        let group = self.groups.get(group)?;
-        let (topic, _) = group.topics.get_key_value(topic)?;
-        Some(self.turns.round(group.number, topic))
-    }
-
-    pub(in crate::groups) fn note_served(&mut self, id: ShareId) {
-        if let Some(partition) = self.partitions.get(&id) {
-            self.turns.move_to_back(id, partition);
-        }
-    }
-
     /// A changed config may allow deliveries, or name a dead-letter topic for the kept jobs.
     pub(in crate::groups) fn wake_group(&mut self, group: &str) {
         for id in self.ids_of(group) {

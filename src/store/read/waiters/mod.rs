@@ -4,6 +4,8 @@
 //! with a cursor, from which its waiters are named one at a time, over as many turns of the loop as that takes. Nobody
 //! else is looked at. What a waiter then finds is not decided here: this module knows no log.
 
+mod growth;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use crate::api::{
 use crate::record::Isolation;
 use crate::storage::ReadLimits;
 use crate::util::clock::earliest;
+use growth::Growth;
 
 /// What a connection waits for.
 #[derive(Debug)]
@@ -134,6 +137,7 @@ pub(crate) struct Waiters {
     /// The workers of share groups, by partition, group and ticket.
     queued: BTreeMap<(PartitionKey, u64, u64), ConnectionId>,
     last_ticket: u64,
+    pub(crate) growth: Growth,
     deadlines: BTreeSet<(Duration, ConnectionId)>,
     /// Connections that can go on, each once.
     ready: VecDeque<ConnectionId>,
@@ -326,6 +330,7 @@ impl Waiters {
     pub(in crate::store) fn wake(&mut self, key: PartitionKey) {
         self.wake_fetches(key);
         self.wake_queues(key);
+        self.growth.note(key);
         if self.has_waiters(key) && self.is_woken.insert(key) {
             self.woken.push_back(key);
         }
