@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
+use std::rc::Rc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Piece, RequestError, StartAt};
-use crate::record::Records;
+use crate::record::{Records, StoredRecord};
 
 /// The valid durations of a lock, in milliseconds. The upper end also limits a delay.
 pub(crate) const LOCK_MS: RangeInclusive<u32> = 1000..=12 * 3_600_000;
@@ -40,7 +41,36 @@ pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub(crate) struct Receipt(pub(crate) u64);
 
 impl Receipt {
-    /// Parses the 16 hex digits that `Display` writes.
+    /// The step between receipts. It is odd, so none repeats, and large, so that a typo names no
+    /// other job.
+    const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+    /// The product of this and [`Self::STEP`] is 1.
+    const INVERSE_STEP: u64 = 0xf1de_83e1_9937_733d;
+
+    /// The receipt of the delivery with this serial number.
+    pub(crate) fn from_serial(serial: i64) -> Self {
+        Self(serial.cast_unsigned().wrapping_mul(Self::STEP))
+    }
+
+    pub(crate) fn serial(self) -> i64 {
+        self.0.wrapping_mul(Self::INVERSE_STEP).cast_signed()
+    }
+
+    /// This receipt, and those with the following serial numbers.
+    pub(crate) fn and_following(self) -> impl Iterator<Item = Self> {
+        std::iter::successors(Some(self), |it| Some(Self(it.0.wrapping_add(Self::STEP))))
+    }
+
+    /// The word that a worker sees.
+    pub(crate) fn digits(self) -> [u8; 16] {
+        std::array::from_fn(|place| {
+            let digit = (self.0 >> (60 - 4 * place)) as u8 & 15;
+            digit + if digit < 10 { b'0' } else { b'a' - 10 }
+        })
+    }
+
+    /// Parses [`Self::digits`].
     pub(crate) fn parse(word: &[u8]) -> Option<Self> {
         let digits: &[u8; 16] = word.try_into().ok()?;
         let push = |number: u64, &digit: &u8| {
@@ -52,7 +82,7 @@ impl Receipt {
 
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
+        f.write_str(&String::from_utf8_lossy(&self.digits()))
     }
 }
 
@@ -73,18 +103,57 @@ pub(crate) struct Take<'a> {
 /// The result of a [`Take`].
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
-    pub(crate) records: Records,
-    /// One for each record.
-    pub(crate) deliveries: Vec<Delivery>,
+    pub(crate) runs: Vec<JobRun>,
+}
+
+impl Jobs {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.runs.iter().map(JobRun::len).sum()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Job<'_>> {
+        self.runs.iter().flat_map(|run| {
+            let records = run.records.iter_from(run.offsets.start).take(run.len());
+            let receipts = run.first_receipt.and_following();
+            records.zip(receipts).map(|(stored, receipt)| Job {
+                receipt,
+                delivery: run.delivery,
+                partition: run.partition,
+                stored,
+            })
+        })
+    }
+}
+
+/// Jobs with consecutive offsets and receipts.
+#[derive(Debug)]
+pub(crate) struct JobRun {
+    /// Shared with the record cache, so it may have other records too.
+    pub(crate) records: Rc<Records>,
+    pub(crate) partition: u32,
+    pub(crate) offsets: Range<i64>,
+    pub(crate) first_receipt: Receipt,
+    pub(crate) delivery: u16,
+}
+
+impl JobRun {
+    fn len(&self) -> usize {
+        usize::try_from(self.offsets.end - self.offsets.start).unwrap_or(0)
+    }
 }
 
 /// One delivery of a record.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Delivery {
+pub(crate) struct Job<'a> {
     pub(crate) receipt: Receipt,
     /// 1 for the first.
-    pub(crate) count: u16,
+    pub(crate) delivery: u16,
     pub(crate) partition: u32,
+    pub(crate) stored: StoredRecord<'a>,
 }
 
 /// What a worker does with a record that it holds.

@@ -115,10 +115,12 @@ pub(super) fn rest_of(line: &[u8], first: &[u8]) -> Rest {
         return Rest::Lines(0);
     }
     let are_values = words(line).any(|word| word == b"as=value");
+    let is_binary = words(line).any(|word| word == b"as=binary");
     match find_verb(line).map(|verb| verb.shape) {
         None | Some(Shape::Line) => Rest::Lines(0),
         Some(Shape::Records) if are_values => Rest::Bytes(number(4)),
-        Some(Shape::Lines | Shape::Records) => Rest::Lines(number(1)),
+        Some(Shape::Jobs) if is_binary => Rest::Bytes(number(2)),
+        Some(Shape::Lines | Shape::Records | Shape::Jobs) => Rest::Lines(number(1)),
         Some(Shape::Bytes) => Rest::Bytes(number(1)),
         Some(Shape::Stream) => Rest::Stream { are_values },
     }
@@ -136,6 +138,8 @@ mod tests {
             ("read a 0", "OK 2 5 9", Rest::Lines(2)),
             ("READ a 0 as=value", "OK 2 5 9 17", Rest::Bytes(17)),
             ("READ a 0 as=value\r", "OK 2 5 9 17", Rest::Bytes(17)),
+            ("TAKE q a", "OK 2", Rest::Lines(2)),
+            ("TAKE q a as=binary", "OK 2 130", Rest::Bytes(130)),
             ("FETCH a 0", "OK 4096 0 9 9", Rest::Bytes(4096)),
             ("HELP\r", "OK 21", Rest::Lines(21)),
             ("TXN LIST", "OK 2", Rest::Lines(2)),

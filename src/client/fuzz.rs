@@ -35,7 +35,7 @@ const CALLS: [(Call, &str); 17] = [
     (|| admin()?.segment_sizes("t", 0).map(drop), "SEGMENTS t/0"),
     (|| admin()?.open_transactions().map(drop), "TXN LIST"),
     (|| admin()?.queue("q", "").map(drop), "QUEUE q"),
-    (take, "TAKE q t max=2 as=json"),
+    (take, "TAKE q t max=2 as=binary"),
     (consume_in_group, "CONSUME h t as=json"),
     (consume_assigned, "EPOCH\nEPOCH t\nFETCH t/0 0\nFETCH t/0 9"),
     (consume_assigned, "EPOCH\nEPOCH t\nFETCH t/0 3 version=3"),
@@ -83,7 +83,8 @@ fn admin() -> Result<Admin, Error> {
 }
 
 fn take() -> Result<(), Error> {
-    let (leases, records) = admin()?.take("q", "t", Duration::ZERO, "")?;
+    let buffers = &mut super::Pool::default();
+    let (leases, records) = admin()?.take("q", "t", Duration::ZERO, "", buffers)?;
     assert_eq!(leases.len(), records.len());
     check(&records);
     Ok(())

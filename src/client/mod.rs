@@ -53,7 +53,7 @@ pub(crate) use {
     admin::OpenTransaction,
     admin::kept::JobReport,
     admin::plans::{Alteration, Plan, PlannedOffsets},
-    consumer::queue::{Lease, QueueInfo, QueueRow},
-    consumer::{DISTANT, Joining, READ_AHEAD_BYTES},
+    consumer::queue::{QueueInfo, QueueRow},
+    consumer::{DISTANT, Joining, Pool, READ_AHEAD_BYTES},
     producer::Interrupter,
 };

@@ -45,7 +45,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Decoded {
     pub(crate) offsets: Range<i64>,
-    pub(crate) records: Records,
+    pub(crate) records: Rc<Records>,
     /// If they are of one batch: the base offset of its segment, and its header.
     pub(super) batch: Option<(i64, BatchHead)>,
 }
@@ -55,7 +55,7 @@ impl Decoded {
     pub(crate) fn new(offsets: Range<i64>, records: Records) -> Self {
         Self {
             offsets,
-            records,
+            records: Rc::new(records),
             batch: None,
         }
     }
@@ -90,7 +90,7 @@ impl Decoded {
         }
         Some(Self {
             offsets,
-            records,
+            records: Rc::new(records),
             batch: Some((segment, head)),
         })
     }

@@ -82,11 +82,19 @@ fn bytes_of(block: &Block, line: &str) -> Vec<u8> {
     format!("{text}\n").into_bytes()
 }
 
+/// The number in `<67 bytes>`, which stands for binary data.
+fn binary_bytes(line: &str) -> Option<usize> {
+    line.strip_prefix('<')?
+        .strip_suffix(" bytes>")?
+        .parse()
+        .ok()
+}
+
 /// Reads what the page expects of one exchange, and returns its last receipt, if it has one.
 fn expect(block: &Block, client: &mut Client, sent: &str, expected: &[&str]) -> Option<String> {
     // The lines that the last `OK <n>` announced and that are still to come.
     let mut owed: usize = 0;
-    let mut next = || {
+    let mut next = |client: &mut Client| {
         let line = client.line();
         let count = line
             .strip_prefix("OK ")
@@ -98,8 +106,12 @@ fn expect(block: &Block, client: &mut Client, sent: &str, expected: &[&str]) -> 
     let mut receipt = None;
     let mut expected = expected.iter().peekable();
     while let Some(&wanted) = expected.next() {
+        if let Some(count) = binary_bytes(wanted) {
+            client.bytes(count);
+            continue;
+        }
         if wanted != "..." {
-            let (line, owed) = next();
+            let (line, owed) = next(client);
             left = owed;
             if wanted.starts_with(RECEIPT) {
                 receipt = line.split('\t').next().map(str::to_owned);
@@ -116,7 +128,7 @@ fn expect(block: &Block, client: &mut Client, sent: &str, expected: &[&str]) -> 
             if behind.is_none() && left == 0 {
                 break;
             }
-            let (line, owed) = next();
+            let (line, owed) = next(client);
             left = owed;
             if behind.is_some_and(|behind| matches(behind, &line)) {
                 break;

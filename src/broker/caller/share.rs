@@ -88,11 +88,10 @@ impl Caller<'_> {
         ack: Ack<'_>,
     ) -> Result<Ticket, RequestError> {
         self.check_admitted()?;
-        let found = receipts
-            .iter()
-            .filter_map(|&receipt| self.all_groups().find_receipt(receipt).ok());
+        let found = self.all_groups().find_receipts(receipts).flatten();
         let queues: BTreeSet<_> = found
-            .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
+            .map(|jobs| jobs.partition)
+            .map(|partition| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
             .collect_tree();
         for (group, topic) in &queues {
             for resource in [Group(group.as_bytes()), Topic(topic.as_bytes())] {
@@ -119,8 +118,8 @@ impl Caller<'_> {
     /// The result for receipts of which none holds a job, so that no permission applies.
     fn refuse_receipts(&self, receipts: &[Receipt]) -> Result<Ticket, RequestError> {
         self.general().store.logs().check_state_logs()?;
-        for &receipt in receipts {
-            self.all_groups().find_receipt(receipt)?;
+        for jobs in self.all_groups().find_receipts(receipts) {
+            jobs?;
         }
         Ok(Ticket::done(false))
     }

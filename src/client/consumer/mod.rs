@@ -16,6 +16,8 @@ use crate::util::entropy;
 pub(crate) use group::Joining;
 #[cfg(feature = "cli")]
 pub(crate) use group::READ_AHEAD_BYTES;
+#[cfg(feature = "cli")]
+pub(crate) use records::Pool;
 pub use records::{Fetched, Records};
 
 use super::Error;

@@ -3,19 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::lines::{self, Line};
-use super::records::{Chunk, Pool, Records};
+use super::records::{Pool, Records};
 use crate::client::admin::config_words;
 use crate::client::words::{group_line, number_of, numbers, text_of, topic_word};
 use crate::client::{Admin, Error};
-
-/// One delivery of a record.
-#[derive(Debug)]
-pub(crate) struct Lease {
-    pub(crate) receipt: String,
-    /// 1 for the first delivery.
-    pub(crate) delivery: u32,
-}
+use crate::protocol::line::jobs::{LEASE_BYTES, Lease};
 
 /// The response to `QUEUE`.
 #[derive(Debug, Default)]
@@ -112,35 +104,32 @@ impl Admin {
         topic: &str,
         wait: Duration,
         options: &str,
+        buffers: &mut Pool,
     ) -> Result<(Vec<Lease>, Records), Error> {
         let (word, ms) = (topic_word(topic)?, wait.as_millis());
         let request = group_line(
             "TAKE",
             queue,
-            &format!(" {word} as=json wait={ms} {options}"),
+            &format!(" {word} as=binary wait={ms} {options}"),
         );
         let topic = Arc::from(topic);
         self.with(|connection| {
-            let [count] = numbers(&connection.ask_slow(request, wait)?)?;
-            let (mut leases, mut chunk) = (Vec::new(), Chunk::default());
-            for _ in 0..count {
-                let line = connection.line()?;
-                match (lease(line), lines::read(line, &topic, &mut chunk)?) {
-                    (Some(lease), Line::Record(..)) => leases.push(lease),
-                    _ => return Err(Error::unexpected(line)),
-                }
-            }
-            Ok((leases, Pool::default().share(&topic, chunk)))
+            let head = connection.ask_slow(request, wait)?;
+            let unexpected = || Error::unexpected(&head);
+            let [count, len] = numbers(&head)?.map(usize::try_from);
+            let (count, len) = count.ok().zip(len.ok()).ok_or_else(unexpected)?;
+            let mut chunk = buffers.take();
+            connection.body(len, chunk.buffer())?;
+            let body = chunk.buffer().get(..len).unwrap_or_default();
+            let (encoded, _) = body.as_chunks();
+            let leases = encoded.get(..count).ok_or_else(unexpected)?;
+            let leases: Option<Vec<_>> = leases.iter().map(Lease::decode).collect();
+            let leases = leases.ok_or_else(unexpected)?;
+            let partitions = leases.iter().map(|lease| lease.partition);
+            chunk
+                .take_records(count * LEASE_BYTES..len, partitions)
+                .ok_or_else(unexpected)?;
+            Ok((leases, buffers.share(&topic, chunk)))
         })
     }
-}
-
-/// Reads the first two members of a record's JSON object.
-fn lease(line: &[u8]) -> Option<Lease> {
-    let mut members = line.split(|&byte| byte == b',');
-    let receipt = members.next()?.strip_prefix(br#"{"receipt":""#)?;
-    Some(Lease {
-        receipt: text_of(receipt.strip_suffix(b"\"")?)?,
-        delivery: number_of(members.next()?.strip_prefix(br#""delivery":"#)?)?,
-    })
 }

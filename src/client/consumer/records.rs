@@ -107,6 +107,24 @@ impl Chunk {
         (last, None)
     }
 
+    /// Takes one record in layout 2 for each partition, without its checksum. `None` unless they
+    /// fill that range of the buffer.
+    #[cfg(feature = "cli")]
+    pub(super) fn take_records(
+        &mut self,
+        mut range: Range<usize>,
+        partitions: impl Iterator<Item = u32>,
+    ) -> Option<()> {
+        for partition in partitions {
+            let rest = self.bytes.get(range.clone())?;
+            let (head, _) = Layout::V2.decode_again(rest).ok()?;
+            let end = range.start + head.length as usize;
+            self.extend(partition, range.start..end);
+            range.start = end;
+        }
+        range.is_empty().then_some(())
+    }
+
     /// Takes the entry at the start of that range.
     fn take_entry(
         &mut self,
@@ -213,7 +231,7 @@ impl Chunk {
 
 /// Buffers that are used again once nobody reads them any more.
 #[derive(Debug, Default)]
-pub(super) struct Pool {
+pub(crate) struct Pool {
     chunks: Vec<Arc<Chunk>>,
 }
 

@@ -10,7 +10,8 @@ use crate::api::share::{Ack, Receipt, Take};
 use crate::api::topic_change::TopicRequest;
 use crate::api::{Payload, Request, RequestError, Target};
 
-use super::forms::{Form, Remember};
+use super::forms::Remember;
+use super::jobs::JobForm;
 use super::lexer::Args;
 use super::replies::Own;
 
@@ -90,7 +91,7 @@ pub(crate) struct TakeRequest<'a> {
     pub(super) queue: String,
     /// Without the queue, whose unescaped name is not a part of the line.
     pub(super) options: Take<'a>,
-    pub(crate) form: Form,
+    pub(crate) form: JobForm,
 }
 
 impl TakeRequest<'_> {

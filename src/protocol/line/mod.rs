@@ -6,13 +6,14 @@
 //! read past as it comes and never buffered.
 //!
 //! In reading order: `table` (the verbs and their parsers), `lexer` (fields and options), `offsets`, `command`, `payload` (counted
-//! requests), `fast` (the plainest of them), `forms` (records), `replies`, `runs` (the many OKs of a pipelined
-//! producer), `streaming` (lines while a TAIL or a CONSUME runs).
+//! requests), `fast` (the plainest of them), `forms` (records), `replies`, `jobs` (the response to TAKE),
+//! `runs` (the many OKs of a pipelined producer), `streaming` (lines while a TAIL or a CONSUME runs).
 #![forbid(unsafe_code)]
 
 mod command;
 mod fast;
 mod forms;
+pub(crate) mod jobs;
 mod lexer;
 pub(crate) mod offsets;
 pub(crate) mod parts;

@@ -48,8 +48,8 @@ pub(crate) struct Client {
     stream: Option<Box<Stream>>,
     /// In the order in which they are sent.
     receipts: VecDeque<Receipt>,
-    /// The jobs whose lines may not have reached the worker's machine, each with the position of
-    /// its line's LF in bytes of all output. Those that are left when the connection ends are
+    /// The jobs that may not have reached the worker's machine, each with the position of
+    /// its last byte in bytes of all output. Those that are left when the connection ends are
     /// released, and their deliveries do not count.
     pub(super) jobs_in_flight: VecDeque<(u64, share::Receipt)>,
     /// Between the two `SCRAM` requests.

@@ -3,8 +3,9 @@
 use crate::api::share::{Ack, Jobs, Receipt};
 use crate::api::{RequestError, invalid_request};
 use crate::broker::Caller;
-use crate::protocol::line::table::queue::{write_jobs, write_queue};
-use crate::protocol::line::{Form, TakeRequest};
+use crate::protocol::line::TakeRequest;
+use crate::protocol::line::jobs::{JobForm, write_jobs};
+use crate::protocol::line::table::queue::write_queue;
 use crate::session::config_rows;
 use crate::session::request::{Event, Pending, Protocol};
 
@@ -28,7 +29,7 @@ pub(super) fn take(
 
 /// A TAKE that waits for jobs.
 struct Taking {
-    form: Form,
+    form: JobForm,
     release_on_close: bool,
 }
 
@@ -47,16 +48,12 @@ impl Pending<Client> for Taking {
 }
 
 fn send_jobs(jobs: &Jobs, taking: &Taking, context: &mut Context<'_>) -> Step {
-    context.client.has_bound_jobs |= taking.release_on_close && !jobs.deliveries.is_empty();
+    context.client.has_bound_jobs |= taking.release_on_close && !jobs.is_empty();
     let position = context.out.sent_total() + context.out.len();
-    let out = context.out.tail_mut();
-    let start = out.len();
-    write_jobs(jobs, taking.form, out);
-    // The first line is the count, and each job has one line.
-    let line_ends = memchr::memchr_iter(b'\n', out.get(start..).unwrap_or_default()).skip(1);
-    let ends = line_ends.map(|end| position + end as u64);
-    let receipts = jobs.deliveries.iter().map(|delivery| delivery.receipt);
-    context.client.jobs_in_flight.extend(ends.zip(receipts));
+    let in_flight = &mut context.client.jobs_in_flight;
+    write_jobs(jobs, taking.form, context.out.tail_mut(), |receipt, end| {
+        in_flight.push_back((position + end as u64, receipt));
+    });
     context.after_response()
 }
 

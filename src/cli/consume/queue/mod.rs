@@ -8,7 +8,6 @@ mod printing;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::OsStr;
-use std::hash::{BuildHasher, RandomState};
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
@@ -29,8 +28,10 @@ use crate::cli::failure::{Failure, Stop};
 use crate::cli::online::check_reader;
 use crate::cli::queues::{queue_info, warn_of_missing_dead_letter_topic};
 use crate::cli::signals;
-use crate::client::{Admin, Error, Fetched, Lease};
+use crate::client::{Admin, Error, Fetched, Pool};
 use crate::configs::keys;
+use crate::protocol::line::jobs::Lease;
+use crate::sys::crc32c;
 use piped::Piped;
 use printing::Printing;
 
@@ -66,6 +67,18 @@ struct JobId {
     content_hash: u64,
 }
 
+impl JobId {
+    fn of(record: &Fetched<'_>) -> Self {
+        let [key, value] = [record.key, record.value].map(|it| it.map_or(u32::MAX, crc32c));
+        let checksums = u64::from(key) << 32 | u64::from(value);
+        Self {
+            partition: record.partition,
+            offset: record.offset,
+            content_hash: checksums ^ record.timestamp.cast_unsigned(),
+        }
+    }
+}
+
 struct Worker<'a, 'r> {
     run: &'r mut Run<'a>,
     admin: Admin,
@@ -82,7 +95,7 @@ struct Worker<'a, 'r> {
     /// The queue's first retry delay as of the last failed job; zero if it has none.
     backoff: Duration,
     renewed_at: Instant,
-    hasher: RandomState,
+    buffers: Pool,
     /// The lease is `None` after the lock was lost.
     running: BTreeMap<JobId, Option<Lease>>,
     unacknowledged: Vec<(JobId, Lease, Outcome)>,
@@ -93,6 +106,8 @@ struct Worker<'a, 'r> {
     signals: Option<UnixStream>,
     /// Without `--exec`, unless the output is a pipe.
     printing: Option<Arc<Printing>>,
+    /// The jobs of the current `TAKE` that are printed but not flushed, unless the output is a pipe.
+    unflushed: Vec<(JobId, Lease)>,
     piped: Piped,
     /// Records whose command could not run, in the order and with the time of that failure. They stay locked, so that `TAKE` returns others.
     held: Vec<(Instant, (JobId, Lease, Outcome))>,
@@ -144,6 +159,7 @@ impl Run<'_> {
             signals,
             jobs,
             printing,
+            unflushed: Vec::new(),
             piped: Piped::new(),
             run: self,
             admin,
@@ -156,7 +172,7 @@ impl Run<'_> {
             has_dead_letter_topic: false,
             backoff: Duration::ZERO,
             renewed_at: Instant::now(),
-            hasher: RandomState::new(),
+            buffers: Pool::default(),
             running: BTreeMap::new(),
             unacknowledged: Vec::new(),
             orphans: HashMap::new(),
@@ -422,10 +438,11 @@ impl Worker<'_, '_> {
         };
         let options = format!("max={max} {}", self.options);
         let mut receipts = self.printing.as_deref().map(Printing::next_receipts);
-        let taken = self.admin.take(self.queue, self.run.topic, wait, &options);
+        let (queue, topic, buffers) = (self.queue, self.run.topic, &mut self.buffers);
+        let taken = self.admin.take(queue, topic, wait, &options, buffers);
         if let (Some(receipts), Ok((leases, _))) = (&mut receipts, &taken) {
             let held = self.running.values().flatten().chain(leases);
-            **receipts = held.map(|lease| lease.receipt.clone()).collect();
+            **receipts = held.map(|lease| lease.receipt).collect();
         }
         drop(receipts);
         let (leases, records) = match taken {
@@ -493,13 +510,7 @@ impl Worker<'_, '_> {
     }
 
     fn start(&mut self, record: &Fetched<'_>, lease: Lease) {
-        let id = JobId {
-            partition: record.partition,
-            offset: record.offset,
-            content_hash: self
-                .hasher
-                .hash_one((record.timestamp, record.key, record.value)),
-        };
+        let id = JobId::of(record);
         if let Some(job) = self.running.get_mut(&id) {
             *job = Some(lease);
         } else if let Some((outcome, _)) = self.orphans.remove(&id) {
@@ -589,8 +600,11 @@ impl Worker<'_, '_> {
         if !are_done || !(2..=ACCEPT_MAX).contains(&jobs.len()) {
             return Ok(false);
         }
-        let receipts: Vec<&str> = jobs.iter().map(|job| &*job.1.receipt).collect();
-        let request = format!("ACCEPT {}", receipts.join(" "));
+        let mut request = b"ACCEPT".to_vec();
+        for (_, lease, _) in jobs {
+            request.push(b' ');
+            request.extend_from_slice(&lease.receipt.digits());
+        }
         let is_accepted = self.admin.pipeline(&[request])?.iter().all(Result::is_ok);
         if is_accepted {
             self.unacknowledged.clear();
@@ -643,7 +657,10 @@ impl Worker<'_, '_> {
         }
     }
 
-    fn request(&self, Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
+    fn request(&self, lease: &Lease, outcome: &Outcome) -> String {
+        let Lease {
+            receipt, delivery, ..
+        } = lease;
         let failure = match outcome {
             Outcome::Done => return format!("ACCEPT {receipt}"),
             Outcome::Unrunnable(_) | Outcome::Interrupted => {

@@ -7,9 +7,11 @@ use std::thread;
 use std::time::Duration;
 
 use super::{JobId, Worker};
+use crate::api::share::Receipt;
 use crate::cli::consume::jobs::Outcome;
 use crate::cli::signals;
-use crate::client::{Admin, Endpoint, Fetched, Lease};
+use crate::client::{Admin, Endpoint, Fetched};
+use crate::protocol::line::jobs::Lease;
 use crate::util::timeout::within;
 
 /// Records that are printed at once.
@@ -23,12 +25,11 @@ impl Worker<'_, '_> {
         // It may have crashed the reader before.
         self.run.prints_alone = lease.delivery > 1;
         match self.run.print(record) {
-            Ok(_) => {
+            Ok(_) if self.run.pipe.is_some() => {
                 self.running.insert(id, Some(lease));
-                if self.run.pipe.is_some() {
-                    self.piped.push(id);
-                }
+                self.piped.push(id);
             }
+            Ok(_) => self.unflushed.push((id, lease)),
             Err(stop) => {
                 self.complete(id, Some(lease), Outcome::Interrupted);
                 self.stop(Err(stop));
@@ -43,19 +44,18 @@ impl Worker<'_, '_> {
         {
             self.stop(Err(stop));
         }
-        match &self.run.pipe {
-            Some(pipe) if self.run.left == Some(0) => pipe.set_drained(),
-            Some(_) => {}
-            None => {
-                for (id, lease) in std::mem::take(&mut self.running) {
-                    let outcome = match self.result {
-                        None => Outcome::Done,
-                        Some(_) => Outcome::Interrupted,
-                    };
-                    self.complete(id, lease, outcome);
-                }
-            }
+        if let Some(pipe) = &self.run.pipe
+            && self.run.left == Some(0)
+        {
+            pipe.set_drained();
         }
+        let outcome = || match self.result {
+            None => Outcome::Done,
+            Some(_) => Outcome::Interrupted,
+        };
+        let flushed = self.unflushed.drain(..);
+        self.unacknowledged
+            .extend(flushed.map(|(id, lease)| (id, lease, outcome())));
     }
 }
 
@@ -63,7 +63,7 @@ impl Worker<'_, '_> {
 /// another thread releases them first.
 #[derive(Default)]
 pub(super) struct Printing {
-    receipts: Mutex<Vec<String>>,
+    receipts: Mutex<Vec<Receipt>>,
     is_ending: AtomicBool,
 }
 
@@ -91,7 +91,7 @@ impl Printing {
 
     /// The list to update after the next `TAKE`, locked so that a signal waits for its receipts.
     /// After a signal it never returns.
-    pub(super) fn next_receipts(&self) -> MutexGuard<'_, Vec<String>> {
+    pub(super) fn next_receipts(&self) -> MutexGuard<'_, Vec<Receipt>> {
         loop {
             let receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
             if !self.is_ending.load(Ordering::SeqCst) {

@@ -1,12 +1,13 @@
 //! Acquiring records and waiting for them, for TAKE and `ShareFetch` alike. Records are read first and locked second, so a failed read locks nothing.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::half_closed::Action;
 use crate::api::share::{
-    AcquiredBatches, Delivery, Jobs, PartitionId, SessionKey, ShareFetch, ShareFetched, Take,
+    AcquiredBatches, JobRun, Jobs, PartitionId, SessionKey, ShareFetch, ShareFetched, Take,
 };
 use crate::api::{ConnectionId, ErrorCode, Now, Piece, RequestError, StartAt};
 use crate::configs::OffsetReset;
@@ -470,7 +471,7 @@ impl Coordinator<'_> {
             return Ok(None);
         };
         match errors.pop() {
-            Some((_, error)) if response.jobs.deliveries.is_empty() => Err(error),
+            Some((_, error)) if response.jobs.is_empty() => Err(error),
             _ => Ok(Some(response.jobs)),
         }
     }
@@ -592,51 +593,49 @@ impl Response for TakeResponse<'_> {
         wanted: &Wanted,
         candidate: &Candidate,
     ) -> Result<Added, QueueReadError> {
-        let (start, count) = (wanted.offsets.start, candidate.next_delivery());
-        if self.bytes_left == 0 && !self.jobs.deliveries.is_empty() {
+        let start = wanted.offsets.start;
+        if self.bytes_left == 0 && !self.jobs.is_empty() {
             return Ok(Added::none(start));
         }
         let store = &mut *coordinator.store;
         let decoded = store.read_for_queue(id.key, wanted.isolation, start, wanted.enough)?;
-        let end = decoded.offsets.end.min(wanted.offsets.end);
-        let (mut offsets, mut next) = (Vec::new(), end);
-        for stored in decoded
-            .records
-            .iter_from(start)
-            .take_while(|stored| stored.offset < end)
-        {
-            let bytes = stored.record.payload_bytes() as u64;
-            let fits = if self.jobs.records.is_empty() {
+        let mut next = decoded.offsets.end.min(wanted.offsets.end);
+        let (mut runs, mut records, mut payload_bytes) = (Vec::<Range<i64>>::new(), 0, 0);
+        for (offset, _, bytes) in decoded.records.outline(start..next) {
+            let bytes = bytes as u64;
+            let fits = if records == 0 && self.jobs.is_empty() {
                 self.reader.admits(bytes)
             } else {
                 JOB_BYTES + bytes <= self.bytes_left
             };
-            if !fits || offsets.len() as u64 == wanted.enough {
+            if !fits || records == wanted.enough {
                 self.bytes_left = if fits { self.bytes_left } else { 0 };
-                next = stored.offset;
+                next = offset;
                 break;
             }
             self.bytes_left = self.bytes_left.saturating_sub(JOB_BYTES + bytes);
-            self.jobs.records.push(&stored);
-            store.count_delivered(id.key, 1, bytes);
-            offsets.push(stored.offset);
+            (records, payload_bytes) = (records + 1, payload_bytes + bytes);
+            match runs.last_mut() {
+                Some(run) if run.end == offset => run.end += 1,
+                _ => runs.push(offset..offset + 1),
+            }
         }
-        let (partition, shares) = (store.logs().place(id.key).1, &mut coordinator.groups.shares);
+        // For writing the response.
+        work::charge(usize::try_from(records).unwrap_or(0) * work::ITEM);
+        store.count_delivered(id.key, records, payload_bytes);
+        let shares = &mut coordinator.groups.shares;
+        let partition = shares.get(id).map_or(0, |partition| partition.number);
         shares.advance(id, start..next);
-        for &offset in &offsets {
-            let receipt = shares.new_receipt();
-            self.lock.receipt = Some(receipt);
-            shares.lock(id, offset..offset + 1, candidate, self.lock);
-            self.jobs.deliveries.push(Delivery {
-                receipt,
-                count,
+        self.jobs
+            .runs
+            .extend(runs.into_iter().map(|offsets| JobRun {
+                records: Rc::clone(&decoded.records),
                 partition,
-            });
-        }
-        Ok(Added {
-            records: offsets.len() as u64,
-            next,
-        })
+                first_receipt: shares.lock_with_receipts(id, offsets.clone(), candidate, self.lock),
+                offsets,
+                delivery: candidate.next_delivery(),
+            }));
+        Ok(Added { records, next })
     }
 }
 

@@ -14,9 +14,6 @@ use crate::store::errors;
 use crate::util::work;
 use crate::util::work::Budget;
 
-/// The step between receipts. It is odd, so none repeats, and large, so that a typo names no other job.
-const RECEIPT_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-
 /// With so many delayed jobs, a partition delivers no new records. This bounds its snapshot.
 pub(crate) const DELAYED_JOBS_MAX: u64 = 20_000;
 
@@ -200,19 +197,29 @@ impl Shares {
         self.spans.insert(id, span);
     }
 
-    /// Must succeed before [`Self::new_receipt`].
+    /// Must succeed before [`Self::lock_with_receipts`].
     pub(in crate::groups) fn seed_receipts(&mut self) -> Result<(), RequestError> {
-        if self.last_receipt.is_none() {
+        if self.next_serial.is_none() {
             let seed = random_id().map_err(|error| errors::of_system(&error))?;
-            self.last_receipt = Some(seed.cast_unsigned());
+            // Halved, so that counting from it never overflows.
+            self.next_serial = Some(seed / 2);
         }
         Ok(())
     }
 
-    pub(in crate::groups) fn new_receipt(&mut self) -> Receipt {
-        let last = self.last_receipt.get_or_insert_default();
-        *last = last.wrapping_add(RECEIPT_STEP);
-        Receipt(*last)
+    /// As [`Self::lock`], with a receipt for each offset. Returns the first.
+    pub(in crate::groups) fn lock_with_receipts(
+        &mut self,
+        id: ShareId,
+        offsets: Range<i64>,
+        candidate: &Candidate,
+        mut lock: Lock,
+    ) -> Receipt {
+        let first = self.next_serial.unwrap_or_default();
+        self.next_serial = Some(first + (offsets.end - offsets.start));
+        lock.receipt_shift = Some(first.wrapping_sub(offsets.start));
+        self.lock(id, offsets, candidate, lock);
+        Receipt::from_serial(first)
     }
 
     /// Whether `holder` may acknowledge these offsets. Those below the start offset are ignored.
@@ -283,17 +290,14 @@ impl Shares {
                 (Ack::Renew { .. }, state) => Some(state.clone()),
             };
             let deliveries = span.deliveries - u16::from(matches!(ack, Ack::Postpone { .. }));
-            let offsets = span.offsets.clone();
             match state {
-                Some(state) => self.spans.insert(
-                    id,
-                    Span {
-                        offsets,
+                Some(state) => {
+                    let span = Span {
                         deliveries,
-                        state,
-                        ..span
-                    },
-                ),
+                        ..span.clone()
+                    };
+                    self.spans.reinsert(id, span, state);
+                }
                 None => self.counters.accepted += span.len(),
             }
             self.count_jobs(id, |jobs| match ack {
@@ -370,7 +374,7 @@ impl Shares {
             self.dirty.insert(id);
         }
         self.note_ready(id);
-        self.spans.insert(id, Span { state, ..span });
+        self.spans.reinsert(id, span, state);
         unlocked
     }
 

@@ -105,8 +105,8 @@ pub(crate) struct Shares {
     /// make them members.
     pub(in crate::groups) half_closed: BTreeSet<ConnectionId>,
     pub(in crate::groups) turns: turns::Turns,
-    /// Random at first use, so that receipts differ between runs.
-    last_receipt: Option<u64>,
+    /// That of the next receipt. It is random at first use, so that receipts differ between runs.
+    next_serial: Option<i64>,
     /// The partitions whose stored state is outdated.
     dirty: BTreeSet<ShareId>,
     /// The partitions that were started, reset or replayed, until that is noted as a use.
@@ -137,8 +137,7 @@ impl Shares {
             losses: old.losses,
             takes: old.takes,
             half_closed: old.half_closed,
-            last_receipt: old.last_receipt,
-
+            next_serial: old.next_serial,
             counters: old.counters,
             ..Self::default()
         };

@@ -33,8 +33,8 @@ pub(crate) enum Holder {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lock {
     pub(in crate::groups) holder: Option<Holder>,
-    /// Only a span of one record has a receipt.
-    pub(in crate::groups) receipt: Option<Receipt>,
+    /// With receipts: their serial numbers minus their offsets, which a split leaves unchanged.
+    pub(in crate::groups) receipt_shift: Option<i64>,
     pub(in crate::groups) duration: Duration,
     pub(in crate::groups) until: Duration,
     /// When it began, if its records went to a half-closed wait.
@@ -58,7 +58,7 @@ impl Lock {
     ) -> Self {
         Self {
             holder,
-            receipt: None,
+            receipt_shift: None,
             duration,
             until: mono.saturating_add(duration),
             half_closed_at: None,
@@ -113,8 +113,20 @@ impl Span {
         self.offsets.end.abs_diff(self.offsets.start)
     }
 
+    /// The serial number of its first receipt, if it is locked with receipts.
+    fn first_serial(&self) -> Option<i64> {
+        match self.state {
+            State::Locked(lock) => Some(lock.receipt_shift?.wrapping_add(self.offsets.start)),
+            _ => None,
+        }
+    }
+
     fn bytes(&self) -> usize {
         match &self.state {
+            // Each receipt can split it, and is never refused for lack of memory.
+            _ if self.first_serial().is_some() => {
+                SPAN_BYTES.saturating_mul(self.len().try_into().unwrap_or(usize::MAX))
+            }
             State::Failed { reason, .. } => SPAN_BYTES + reason.len(),
             _ => SPAN_BYTES,
         }
@@ -154,7 +166,8 @@ pub(in crate::groups) struct Spans {
     /// The ends of locks and delays.
     timers: BTreeSet<(Duration, Place)>,
     failed: BTreeSet<(Duration, Place)>,
-    receipts: BTreeSet<(Receipt, Place)>,
+    /// By the serial number of each span's first receipt.
+    receipts: BTreeSet<(i64, Place)>,
     held: BTreeSet<(Holder, Place)>,
     /// The locks that connections hold, by group.
     workers: BTreeSet<((u64, ConnectionId), Place)>,
@@ -169,6 +182,20 @@ impl Spans {
             self.bytes += span.bytes();
             self.index(id, &span, true);
             self.all.insert((id, span.offsets.start), span);
+        }
+    }
+
+    /// Adds a removed span in a new state. Jobs that lose their receipts become a span each, so
+    /// that their retries do not depend on which jobs shared a response.
+    pub(super) fn reinsert(&mut self, id: ShareId, mut span: Span, state: State) {
+        let had_receipts = span.first_serial().is_some();
+        span.state = state;
+        if had_receipts && span.first_serial().is_none() {
+            for offset in span.offsets.clone() {
+                self.insert(id, span.at(offset..offset + 1));
+            }
+        } else {
+            self.insert(id, span);
         }
     }
 
@@ -200,8 +227,8 @@ impl Spans {
             State::Failed { due, .. } => set(&mut self.failed, (due, place), is_present),
             State::Locked(lock) => {
                 set(&mut self.timers, (lock.until, place), is_present);
-                if let Some(receipt) = lock.receipt {
-                    set(&mut self.receipts, (receipt, place), is_present);
+                if let Some(serial) = span.first_serial() {
+                    set(&mut self.receipts, (serial, place), is_present);
                 }
                 if let Some(holder) = lock.holder {
                     set(&mut self.held, (holder, place), is_present);
@@ -269,10 +296,14 @@ impl Spans {
         self.failed.first().copied()
     }
 
-    pub(in crate::groups) fn find(&self, receipt: Receipt) -> Option<Place> {
-        first_from(&self.receipts, receipt)
-            .filter(|entry| entry.0 == receipt)
-            .map(|entry| entry.1)
+    /// The offsets from the receipt's job to the end of its span.
+    pub(in crate::groups) fn find(&self, receipt: Receipt) -> Option<(ShareId, Range<i64>)> {
+        let serial = receipt.serial();
+        let later = (serial.checked_add(1)?, Place::default());
+        let &(first, place @ (id, start)) = self.receipts.range(..later).next_back()?;
+        let offset = start.checked_add(serial.checked_sub(first)?)?;
+        let end = self.all.get(&place)?.offsets.end;
+        (offset < end).then_some((id, offset..end))
     }
 
     pub(super) fn first_held(&self, holder: Holder) -> Option<Place> {

@@ -4,6 +4,7 @@ mod dead_letter_setup;
 mod delays;
 mod kept;
 mod limits;
+mod receipts;
 mod retention;
 mod turns;
 mod unreplayed;
@@ -40,18 +41,13 @@ fn take(max: u32) -> Take<'static> {
 
 /// Offsets with their delivery counts.
 fn delivered(jobs: &Jobs) -> Vec<(i64, u16)> {
-    jobs.records
-        .iter()
-        .zip(&jobs.deliveries)
-        .map(|(stored, delivery)| (stored.offset, delivery.count))
+    jobs.iter()
+        .map(|job| (job.stored.offset, job.delivery))
         .collect()
 }
 
 fn receipts(jobs: &Jobs) -> Vec<Receipt> {
-    jobs.deliveries
-        .iter()
-        .map(|delivery| delivery.receipt)
-        .collect()
+    jobs.iter().map(|job| job.receipt).collect()
 }
 
 fn session() -> SessionKey {
@@ -390,7 +386,7 @@ fn a_rejected_job_is_finished_only_with_a_durable_dead_letter() {
     rig.ack_jobs(&held, REJECT).unwrap();
     let mut rig = rig.restarted();
     rig.turn();
-    assert_eq!((rig.queue().failed, rig.jobs(1).records.len()), (1, 0));
+    assert_eq!((rig.queue().failed, rig.jobs(1).len()), (1, 0));
     rig.alter("dead", &[("cleanup.policy", "delete")]);
     rig.later(SECOND);
     assert_eq!(rig.queue().lag(), 0);

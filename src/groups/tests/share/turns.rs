@@ -20,7 +20,7 @@ impl Rig {
     /// The partitions of the jobs of one TAKE.
     fn served_partitions(&mut self, max: u32) -> Vec<u32> {
         let jobs = self.jobs(max);
-        jobs.deliveries.iter().map(|it| it.partition).collect()
+        jobs.iter().map(|it| it.partition).collect()
     }
 }
 

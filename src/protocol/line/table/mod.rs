@@ -30,6 +30,8 @@ pub(crate) enum Shape {
     Lines,
     /// The same, but with `as=value` as many bytes as its fourth number says.
     Records,
+    /// Lines, but with `as=binary` as many bytes as its second number says.
+    Jobs,
     /// As many bytes as its first number says.
     Bytes,
     /// Lines, until the client sends one.
@@ -438,13 +440,14 @@ pub(crate) const TABLE: &[VerbSpec] = &[
     },
     VerbSpec {
         name: "TAKE",
-        usage: "TAKE <queue> <topic> [max=1] [wait=<ms>] [lock=<ms>] [from=earliest|latest] [on_close=keep|release] [as=tsv|json]",
+        usage: "TAKE <queue> <topic> [max=1] [wait=<ms>] [lock=<ms>] [from=earliest|latest] [on_close=keep|release] [as=tsv|json|binary]",
         reply: "OK <n>, then n lines: receipt, delivery, partition, offset, timestamp, key, value",
-        shape: Shape::Lines,
+        shape: Shape::Jobs,
         options: &["max", "wait", "lock", "from", "on_close", "as"],
         about: &[
             "Locks records for one worker of a queue. ACCEPT, RELEASE, REJECT and RENEW take their receipts, on any connection.",
             "A record is delivered again when its lock expires (30000 ms by default). The first TAKE creates the queue.",
+            "as=binary is for programs that decode stored records: OK <n> <bytes>, then that many bytes.",
         ],
         syntax: Syntax::Line(queue::take),
     },

@@ -7,11 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::groups::start;
-use crate::api::share::{Ack, Jobs, LOCK_MS, Receipt, ShareProgress, Take};
+use crate::api::share::{Ack, LOCK_MS, Receipt, ShareProgress, Take};
 use crate::api::word::group_name;
 use crate::api::{RequestError, quoted};
-use crate::protocol::line::Form;
 use crate::protocol::line::command::{Command, LineRequest, TakeRequest, alone, request};
+use crate::protocol::line::jobs::JobForm;
 use crate::protocol::line::lexer::{Args, bad, either, number, plain, target};
 use crate::util::json;
 
@@ -95,7 +95,7 @@ pub(super) fn take(mut args: Args<'_>) -> Result<Command<'_>, RequestError> {
             quoted(target.topic)
         )));
     }
-    let mut form = Form::Tsv;
+    let mut form = JobForm::Tsv;
     let mut options = Take {
         queue: "",
         topic: target.topic,
@@ -111,7 +111,7 @@ pub(super) fn take(mut args: Args<'_>) -> Result<Command<'_>, RequestError> {
             "wait" => options.wait = Duration::from_millis(number(name, value, 0)?),
             "lock" => options.lock = Some(duration(name, value, *LOCK_MS.start())?),
             "from" => options.from = Some(start(value)?),
-            "as" => form = either(name, value, [("tsv", Form::Tsv), ("json", Form::Json)])?,
+            "as" => form = job_form(value)?,
             _ => {
                 options.release_on_close =
                     either(name, value, [("keep", false), ("release", true)])?;
@@ -123,6 +123,18 @@ pub(super) fn take(mut args: Args<'_>) -> Result<Command<'_>, RequestError> {
         options,
         form,
     })))
+}
+
+fn job_form(value: &[u8]) -> Result<JobForm, RequestError> {
+    match value {
+        b"tsv" => Ok(JobForm::Tsv),
+        b"json" => Ok(JobForm::Json),
+        b"binary" => Ok(JobForm::Binary),
+        _ => Err(bad(format!(
+            "as '{}' is not tsv, json or binary",
+            quoted(value)
+        ))),
+    }
 }
 
 fn acknowledge(receipts: Vec<Receipt>, ack: Ack<'_>) -> Command<'_> {
@@ -161,22 +173,6 @@ fn duration(name: &str, value: &[u8], min: u32) -> Result<Duration, RequestError
                 quoted(value)
             ))
         })
-}
-
-/// Writes the response to `TAKE`.
-pub(crate) fn write_jobs(jobs: &Jobs, form: Form, out: &mut Vec<u8>) {
-    let _ = writeln!(out, "OK {}", jobs.deliveries.len());
-    for (delivery, stored) in jobs.deliveries.iter().zip(jobs.records.iter()) {
-        let (receipt, count) = (delivery.receipt, delivery.count);
-        if form == Form::Json {
-            let _ = write!(out, r#"{{"receipt":"{receipt}","delivery":{count},"#);
-            json::record_members(delivery.partition, &stored, out);
-            out.extend_from_slice(b"}\n");
-        } else {
-            let _ = write!(out, "{receipt}\t{count}\t");
-            form.line(delivery.partition, true, &stored, out);
-        }
-    }
 }
 
 /// Writes the response to `QUEUE` or `CONFIGURE`. A config is its name, its value and its source.

@@ -47,7 +47,7 @@ fn invalid_arguments_are_named_and_limits_are_inclusive() {
             ("TAKE g t", "BAD_ARGUMENT"),
             ("TAKE q t max=0", "max '0'"),
             ("TAKE q t lock=999", "from 1000 to 43200000"),
-            ("TAKE q t as=value", "not tsv or json"),
+            ("TAKE q t as=value", "not tsv, json or binary"),
             ("TAKE q t on_close=json", "not keep or release"),
             ("ACCEPT", "the receipt is missing"),
             ("ACCEPT $ 7", "'7' is not a receipt"),
@@ -66,6 +66,34 @@ fn invalid_arguments_are_named_and_limits_are_inclusive() {
         }
         client.must(&format!("RENEW {a} lock=43200000")).await;
         client.must(&format!("RELEASE {a} delay=43200000")).await;
+    });
+}
+
+#[test]
+fn a_binary_response_has_the_leases_and_then_checked_records() {
+    scenario(async |_, mut client| {
+        client.must("PARTITIONS t 2\nPUT t/1 d").await;
+        let head = client.command("TAKE q t max=9 as=binary").await.unwrap();
+        assert_eq!(head[0], 4);
+        let body = client
+            .read_bytes(head[1].try_into().unwrap())
+            .await
+            .unwrap();
+        let (leases, mut records) = body.split_at(4 * 24);
+        let expected = [(0, 0, b"a"), (0, 1, b"b"), (0, 2, b"c"), (1, 0, b"d")];
+        for (lease, (partition, offset, value)) in leases.chunks(24).zip(expected) {
+            assert_eq!(lease[16..], [0, 0, 0, 1, 0, 0, 0, partition]);
+            let (head, stored) = crate::format::Layout::V2.decode(records).unwrap();
+            assert_eq!(
+                (stored.offset, stored.record.value),
+                (offset, Some(&value[..]))
+            );
+            records = &records[head.length as usize..];
+            let receipt = str::from_utf8(&lease[..16]).unwrap();
+            client.must(&format!("ACCEPT {receipt}")).await;
+        }
+        assert!(records.is_empty());
+        assert_eq!(client.command("TAKE q t as=binary").await, Ok(vec![0, 0]));
     });
 }
 
