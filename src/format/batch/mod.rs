@@ -46,6 +46,8 @@ pub(crate) use head::{Attributes, BatchHead, entry_head, frame};
 pub(crate) use marker::set_idempotent;
 #[cfg(feature = "broker")]
 pub(crate) use marker::{marker, marker_outcome, set_transactional};
+#[cfg(feature = "broker")]
+pub(crate) use records::first_records;
 pub use records::records;
 pub(crate) use records::{BatchRecords, Place, records_at, unpack_behind};
 #[cfg(feature = "broker")]

@@ -38,6 +38,29 @@ pub fn records<'a>(
     records_at(entry, &place, scratch)
 }
 
+/// As [`records`], but decompresses and checks only those within the first `bytes` of the records.
+/// `None` if the batch is not longer than that, or if no record is whole and valid.
+#[cfg(feature = "broker")]
+pub(crate) fn first_records<'a>(
+    entry: &'a [u8],
+    scratch: &'a mut Vec<u8>,
+    bytes: usize,
+) -> Option<BatchRecords<'a>> {
+    let (head, batch) = frame(entry).ok()?;
+    let (codec, stored) = (head.attributes.codec().ok()?, batch.get(HEAD_BYTES..)?);
+    scratch.clear();
+    if compression::decompress(codec, stored, bytes, scratch) != Err(Reason::TooLarge(bytes)) {
+        return None;
+    }
+    let mut checker = Checker::new(&head);
+    let len = checker.take(scratch, |_, _| {}).ok()?;
+    scratch.resize(len + checker.header_bytes, 0);
+    let (plain, blocks) = scratch.split_at_mut(len);
+    convert_headers(plain, blocks);
+    let count = head.count - checker.left;
+    (count > 0).then(|| BatchRecords::new(&BatchHead { count, ..head }, batch, scratch, len))
+}
+
 /// Where a batch has its decompressed records and headers, in a buffer that it may share with others.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {

@@ -131,6 +131,17 @@ pub(super) fn unzstd(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let (mut decoder, mut block) = ZSTD
         .take()
         .unwrap_or_else(|| (DCtx::create(), Vec::with_capacity(DCtx::out_size())));
+    let result = unzstd_with(&mut decoder, &mut block, input, out);
+    ZSTD.set((decoder.sizeof() <= DECODER_KEPT_MAX).then_some((decoder, block)));
+    result
+}
+
+fn unzstd_with(
+    decoder: &mut DCtx<'_>,
+    block: &mut Vec<u8>,
+    input: &[u8],
+    out: &mut Output<'_>,
+) -> Result<(), Failed> {
     decoder
         .reset(ResetDirective::SessionOnly)
         .map_err(|_| Failed::Damaged)?;
@@ -138,20 +149,18 @@ pub(super) fn unzstd(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     loop {
         block.clear();
         let missing = decoder
-            .decompress_stream(&mut OutBuffer::around(&mut block), &mut source)
+            .decompress_stream(&mut OutBuffer::around(block), &mut source)
             .map_err(|_| Failed::Damaged)?;
-        out.push(&block)?;
+        out.push(block)?;
         if source.pos() == input.len() {
             if missing == 0 {
-                break;
+                return Ok(());
             }
             if block.is_empty() {
                 return Err(Failed::Damaged);
             }
         }
     }
-    ZSTD.set((decoder.sizeof() <= DECODER_KEPT_MAX).then_some((decoder, block)));
-    Ok(())
 }
 
 pub(super) fn zstd(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {

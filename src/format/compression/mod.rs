@@ -197,8 +197,9 @@ impl Output<'_> {
     }
 
     fn push(&mut self, block: &[u8]) -> Result<(), Failed> {
+        let admitted = block.get(..self.room).unwrap_or(block);
+        self.bytes.extend_from_slice(admitted);
         self.reserve(block.len())?;
-        self.bytes.extend_from_slice(block);
         self.end_block();
         Ok(())
     }
