@@ -5,14 +5,22 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use crate::api::CrcMode;
+use crate::format::batch;
 use crate::record::{Isolation, Records};
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
 use crate::storage::record_cache::{Decoded, Kind};
+use crate::storage::segment::offset_lookup::{Outcome, Purpose};
 
 /// The stored bytes that are read ahead at once.
 const READ_AHEAD_BYTES: u64 = 64 * 1024;
+
+/// The bytes of records that [`Log::read_batch_start`] decodes.
+const BATCH_START_BYTES: u32 = if cfg!(test) { 256 } else { 16 * 1024 };
+
+/// A reader that takes more at once soon needs the whole batch.
+const FEW_RECORDS: u64 = 8;
 
 impl Log {
     /// The records from `offset` on, and possibly earlier ones, for a reader that takes at most
@@ -39,14 +47,57 @@ impl Log {
         if let Some(decoded) = self.cached_batch(isolation, offset, &mut AbortFilter::default()) {
             return Ok(decoded);
         }
-        let (mut records, limits) = (Records::new(), (u64::MAX, READ_AHEAD_BYTES));
-        let read = self.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records)?;
-        let decoded = Rc::new(Decoded::new(offset..read.next_offset, records));
+        let has_backlog = self.read_end(isolation) - offset > FEW_RECORDS.cast_signed();
+        let start =
+            (count <= FEW_RECORDS && has_backlog).then(|| self.read_batch_start(isolation, offset));
+        let decoded = Rc::new(if let Some(decoded) = start.flatten() {
+            decoded
+        } else {
+            let (mut records, limits) = (Records::new(), (u64::MAX, READ_AHEAD_BYTES));
+            let read =
+                self.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records)?;
+            Decoded::new(offset..read.next_offset, records)
+        });
         if has_more(&decoded) {
             let entry = Rc::clone(&decoded);
             self.context.records.insert(self.id, kind, entry);
         }
         Ok(decoded)
+    }
+
+    /// The first records of a large batch that begins at `offset`. A queue visits all partitions in
+    /// turn, so its first jobs would otherwise wait for a whole batch of each. `None` leaves
+    /// everything else, also damage, to an ordinary read.
+    fn read_batch_start(&self, isolation: Isolation, offset: i64) -> Option<Decoded> {
+        let lookup = self.lookup(offset, Purpose::Decode(CrcMode::Check)).ok()?;
+        let Outcome::Found(found) = lookup.outcome else {
+            return None;
+        };
+        if found.head.first_offset != offset
+            || found.head.last_offset == offset
+            || found.head.length < 2 * BATCH_START_BYTES
+        {
+            return None;
+        }
+        let decode = |entry: &[u8], scratch: &mut Vec<u8>| {
+            let (head, _) = batch::frame(entry).ok()?;
+            if isolation == Isolation::Committed
+                && AbortFilter::default().is_aborted(self, &head).ok()?
+            {
+                return None;
+            }
+            let (mut records, mut end) = (Records::new(), offset);
+            for stored in batch::first_records(entry, scratch, BATCH_START_BYTES as usize)? {
+                records.push(&stored);
+                end = stored.offset + 1;
+            }
+            Some(Decoded::new(offset..end, records))
+        };
+        let read = self.with_segment(found.base, |segment| {
+            let entry = segment.window.entry(found.position, &found.head)?;
+            Ok(decode(entry, &mut segment.decoder.0.borrow_mut()))
+        });
+        read.ok()?
     }
 
     /// The batch that has all these offsets, and whether this call has cached it. `None` if it is

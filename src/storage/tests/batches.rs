@@ -9,7 +9,7 @@ use crate::format::{EncodeError, Layout};
 use crate::fs::fault::{Fault, FaultFs, FaultKind};
 use crate::fs::mem::MemFs;
 use crate::fs::{Disk, Fs};
-use crate::record::{Record, Records};
+use crate::record::{Isolation, Record, Records};
 use crate::storage::tests::world::{
     DIR, Faulty, ROOT, Rec, World, check_files, chooser, content, file, put_file, read_all,
     small_config,
@@ -600,4 +600,33 @@ fn a_batch_that_cannot_be_unpacked_is_damage_and_no_more() {
         headers: b"",
     };
     assert_eq!(world.log.append(&empty, NOW).unwrap(), 7);
+}
+
+#[test]
+fn the_first_job_of_a_large_batch_decodes_only_its_start() {
+    for codec in [Codec::None, Codec::Gzip, Codec::Lz4, Codec::Zstd] {
+        let config = LogConfig {
+            segment_bytes: 1 << 20,
+            ..config()
+        };
+        let mut world = start(&FaultFs::new(MemFs::new()), config);
+        let mut records = numbered(0, 400);
+        for record in records.iter_mut().step_by(2) {
+            let header = (&b"name"[..], record.key.as_deref());
+            record.headers = crate::format::header_block([header].into_iter());
+        }
+        let (bytes, head) = encoded(&records, codec);
+        world.log.append_encoded(&bytes, &head, NOW).unwrap();
+        world.flush().unwrap();
+        for (offset, expected) in (0..).zip(&records) {
+            let read = world.log.read_ahead(Isolation::Committed, offset, 1);
+            let decoded = read.unwrap();
+            assert!(offset > 0 || decoded.records.len() < 10, "{codec}");
+            let stored = decoded.records.iter_from(offset).next().unwrap();
+            assert_eq!(
+                (stored.offset, &Rec::from(&stored.record)),
+                (offset, expected)
+            );
+        }
+    }
 }
