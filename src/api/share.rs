@@ -65,7 +65,7 @@ impl Receipt {
     /// The word that a worker sees.
     pub(crate) fn digits(self) -> [u8; 16] {
         std::array::from_fn(|place| {
-            let digit = (self.0 >> (60 - 4 * place)) as u8 & 15;
+            let digit = (self.0 >> (60 - 4 * place) & 15) as u8;
             digit + if digit < 10 { b'0' } else { b'a' - 10 }
         })
     }
