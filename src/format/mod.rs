@@ -445,7 +445,9 @@ pub(crate) fn check_headers(block: &[u8]) -> bool {
     };
     for _ in 0..u16::from_be_bytes(*count) {
         match split_header(rest) {
-            Some(((name, _), tail)) if std::str::from_utf8(name).is_ok() => rest = tail,
+            Some(((name, _), tail)) if name.is_ascii() || std::str::from_utf8(name).is_ok() => {
+                rest = tail;
+            }
             _ => return false,
         }
     }

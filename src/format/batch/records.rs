@@ -432,7 +432,8 @@ fn convert_headers(plain: &[u8], mut blocks: &mut [u8]) {
         let shown = u16::try_from(record.header_count).unwrap_or(u16::MAX);
         write(&shown.to_be_bytes());
         for (name, value) in (0..shown).map_while(|_| take_header(&mut record.headers)) {
-            for field in [Some(String::from_utf8_lossy(name).as_bytes()), value] {
+            let replaced = (!name.is_ascii()).then(|| String::from_utf8_lossy(name));
+            for field in [Some(replaced.as_deref().map_or(name, str::as_bytes)), value] {
                 let len = field.map_or(BlockLen::MAX, |field| field_len(field.len()));
                 write(&len.to_be_bytes());
                 write(field.unwrap_or_default());
