@@ -44,8 +44,12 @@ impl Key {
 
 /// The key with these words: tag, group and, if any, member.
 pub(in crate::groups) fn key(words: &[&str]) -> Vec<u8> {
-    let words: Vec<_> = words.iter().map(|word| escape(word.as_bytes())).collect();
-    [&b"="[..], &words.join(&b' ')].concat()
+    let mut key = Vec::with_capacity(words.iter().map(|word| 1 + word.len()).sum());
+    for word in words {
+        key.push(if key.is_empty() { b'=' } else { b' ' });
+        key.extend_from_slice(&escape(word.as_bytes()));
+    }
+    key
 }
 
 /// Records to be written, by key; `None` is a tombstone.

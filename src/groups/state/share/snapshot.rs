@@ -195,11 +195,8 @@ fn merged(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
 
 impl SharePartition {
     pub(in crate::groups) fn record_key(&self, delta: u16) -> Vec<u8> {
-        record_key(
-            &self.group,
-            &format!("{}/{}", self.topic, self.number),
-            delta,
-        )
+        let place = [&self.topic, "/", itoa::Buffer::new().format(self.number)].concat();
+        record_key(&self.group, &place, delta)
     }
 
     pub(in crate::groups) fn record_value<'a>(
