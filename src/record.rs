@@ -191,7 +191,19 @@ impl Records {
     /// The records at or above an offset, if they were added in order.
     #[cfg(feature = "broker")]
     pub(crate) fn iter_from(&self, offset: i64) -> impl Iterator<Item = StoredRecord<'_>> {
-        self.iter_places(self.places.partition_point(|place| place.offset < offset))
+        self.iter_places(self.index_of(offset))
+    }
+
+    /// The number of records below an offset, if they were added in order.
+    #[cfg(feature = "broker")]
+    fn index_of(&self, offset: i64) -> usize {
+        // Offsets rarely have gaps, and each step of a search is a cache miss.
+        let first = self.places.first().map_or(0, |place| place.offset);
+        let guess = usize::try_from(offset.saturating_sub(first)).unwrap_or(0);
+        match self.places.get(guess) {
+            Some(place) if place.offset == offset => guess,
+            _ => self.places.partition_point(|place| place.offset < offset),
+        }
     }
 
     #[inline]
@@ -265,8 +277,8 @@ impl Records {
         &self,
         offsets: std::ops::Range<i64>,
     ) -> impl ExactSizeIterator<Item = (i64, i64, usize)> + Clone {
-        let index = |offset| self.places.partition_point(|place| place.offset < offset);
-        let places = self.places.get(index(offsets.start)..index(offsets.end));
+        let indexes = self.index_of(offsets.start)..self.index_of(offsets.end);
+        let places = self.places.get(indexes);
         places.unwrap_or_default().iter().map(|place| {
             let fields = place.key_len.unwrap_or(0) + place.value_len.unwrap_or(0);
             (place.offset, place.timestamp, fields + place.headers_len)
