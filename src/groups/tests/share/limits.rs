@@ -35,7 +35,7 @@ fn scattered_acknowledgements_write_linear_bytes_and_survive_a_crash() {
 
 #[test]
 fn deleting_a_groups_topic_deletes_the_deltas_of_earlier_runs() {
-    let mut rig = with_scattered_accepts(20).0.restarted();
+    let mut rig = with_scattered_accepts(60).0.restarted();
     rig.broker
         .as_coordinator()
         .commit_share("q", target_of("t/0"), 0, rig.clock.now())

@@ -72,7 +72,8 @@ fn invalid_arguments_are_named_and_limits_are_inclusive() {
 #[test]
 fn a_binary_response_has_the_leases_and_then_checked_records() {
     scenario(async |_, mut client| {
-        client.must("PARTITIONS t 2\nPUT t/1 d").await;
+        client.must("PARTITIONS t 2").await;
+        client.must("PUT t/1 d").await;
         let head = client.command("TAKE q t max=9 as=binary").await.unwrap();
         assert_eq!(head[0], 4);
         let body = client
