@@ -121,7 +121,7 @@ impl Coordinator<'_> {
             }
             let before = left;
             if before == request.max_records {
-                self.groups.shares.note_served(id);
+                self.groups.shares.turns.move_to_back(id);
             }
             // Records that are locked already must be delivered. The next request gets the error.
             if let Err(error) = self.acquire_from(id, request, response, &mut left, budget, mono)
@@ -157,7 +157,7 @@ impl Coordinator<'_> {
                 let shares = &mut self.groups.shares;
                 for key in self.store.waiters_mut().growth.take_grown() {
                     work::charge(PARTITION_WORK);
-                    shares.note_growth(key);
+                    shares.turns.note_growth(key);
                 }
                 Unvisited::Round(shares.round(&take.group, &take.topic))
             }
@@ -193,7 +193,7 @@ impl Coordinator<'_> {
                 return Some(id);
             }
             if self.groups.shares.is_drained(id, log.high_watermark()) {
-                self.groups.shares.set_aside(id);
+                self.groups.shares.turns.set_aside(id);
                 self.store.waiters_mut().growth.watch(id.key);
             }
         }
@@ -601,8 +601,11 @@ impl Response for TakeResponse<'_> {
         let decoded = store.read_for_queue(id.key, wanted.isolation, start, wanted.enough)?;
         let mut next = decoded.offsets.end.min(wanted.offsets.end);
         let (mut runs, mut records, mut payload_bytes) = (Vec::<Range<i64>>::new(), 0, 0);
-        for (offset, _, bytes) in decoded.records.outline(start..next) {
-            let bytes = bytes as u64;
+        for stored in decoded.records.iter_from(start) {
+            let (offset, bytes) = (stored.offset, stored.record.payload_bytes() as u64);
+            if offset >= next {
+                break;
+            }
             let fits = if records == 0 && self.jobs.is_empty() {
                 self.reader.admits(bytes)
             } else {

@@ -312,7 +312,7 @@ impl Shares {
         self.remove_partition(id);
         self.reset_backlog(id, partition.next);
         self.partition_bytes += partition.bytes();
-        self.turns.insert(id, &partition);
+        self.add_turn(id, &partition);
         self.partitions.insert(id, partition);
         self.used.insert(id);
         id
@@ -333,7 +333,7 @@ impl Shares {
             self.spans.cut(id, 0..i64::MAX);
             self.dirty.remove(&id);
             self.chains.remove(&id);
-            self.turns.remove(id, &partition);
+            self.turns.remove(id);
         }
     }
 

@@ -273,7 +273,8 @@ impl Spans {
 
     /// A partition's spans, in order.
     pub(super) fn of(&self, id: ShareId) -> impl Iterator<Item = &Span> {
-        self.overlapping(id, 0..i64::MAX)
+        let spans = self.all.range((id, 0)..(id, i64::MAX));
+        spans.map(|(_, span)| span)
     }
 
     pub(super) fn counts(&self, id: ShareId) -> Counts {

@@ -4,120 +4,135 @@
 //! A partition that a TAKE finds [drained](Shares::is_drained) is set aside, so that it costs later
 //! ones nothing. It returns to its former position when
 //!
-//! - its high watermark rises, which the store reports ([`Shares::note_growth`]);
+//! - its high watermark rises, which the store reports ([`Turns::note_growth`]);
 //! - a job becomes available or is offered ([`Shares::note_ready`]).
 //!
 //! A reset or a reload inserts it anew. A partition that only a limit or an open transaction holds
 //! back is not drained, so the end of those needs no report.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::spans::ShareId;
 use super::{SharePartition, Shares};
 use crate::api::PartitionKey;
 
-/// A position in the order. The partitions of one group and topic are adjacent.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// A position in the order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Turn {
-    group: u64,
-    topic: Rc<str>,
+    /// Stands for the group and the topic, so that their partitions are adjacent.
+    line: u64,
+    /// When the partition was last served first, as a serial number; 0 if never.
     served: u64,
     number: u32,
-}
-
-impl Turn {
-    fn new(id: ShareId, partition: &SharePartition, served: u64) -> Self {
-        Self {
-            group: id.group,
-            topic: Rc::clone(&partition.topic),
-            served,
-            number: partition.number,
-        }
-    }
 }
 
 /// One pass over a group's partitions of a topic. It does not return to those served meanwhile.
 #[derive(Debug)]
 pub(in crate::groups) struct Round {
-    start: Bound<Turn>,
+    start: Turn,
     end: Turn,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Turns {
+    by_partition: HashMap<ShareId, Turn>,
     /// The partitions that are not set aside.
     order: BTreeMap<Turn, ShareId>,
     /// The others, each with the number of its group.
     aside: BTreeSet<(PartitionKey, u64)>,
-    /// When each partition was last served first, as a serial number; 0 if never.
-    served: BTreeMap<ShareId, u64>,
+    last_line: u64,
     last_served: u64,
 }
 
 impl Turns {
-    /// Adds a partition that was never served.
-    pub(super) fn insert(&mut self, id: ShareId, partition: &SharePartition) {
-        self.served.insert(id, 0);
-        self.order.insert(Turn::new(id, partition, 0), id);
+    pub(super) fn remove(&mut self, id: ShareId) {
+        self.aside.remove(&(id.key, id.group));
+        if let Some(turn) = self.by_partition.remove(&id) {
+            self.order.remove(&turn);
+        }
     }
 
-    pub(super) fn remove(&mut self, id: ShareId, partition: &SharePartition) {
-        self.aside.remove(&(id.key, id.group));
-        if let Some(served) = self.served.remove(&id) {
-            self.order.remove(&Turn::new(id, partition, served));
+    pub(in crate::groups) fn move_to_back(&mut self, id: ShareId) {
+        if let Some(turn) = self.by_partition.get_mut(&id) {
+            let was_in_order = self.order.remove(turn).is_some();
+            self.last_served += 1;
+            turn.served = self.last_served;
+            if was_in_order {
+                self.order.insert(*turn, id);
+            }
         }
     }
 
     /// Orders partitions of any topics.
     pub(in crate::groups) fn sort(&self, ids: &mut [ShareId]) {
-        ids.sort_by_cached_key(|id| self.served.get(id).copied());
+        ids.sort_by_cached_key(|id| self.by_partition.get(id).map(|turn| turn.served));
     }
 
     /// Continues a round with the next partition that is not set aside.
     pub(in crate::groups) fn next(&self, round: &mut Round) -> Option<ShareId> {
-        let rest = (round.start.as_ref(), Bound::Unbounded);
-        let next = self.order.range::<Turn, _>(rest).next();
-        let (turn, &id) = next.filter(|(turn, _)| **turn < round.end)?;
-        round.start = Bound::Excluded(turn.clone());
+        let next = self.order.range(round.start..).next();
+        let (&turn, &id) = next.filter(|(turn, _)| **turn < round.end)?;
+        round.start = turn;
+        round.start.number += 1;
         Some(id)
+    }
+
+    /// Leaves a drained partition out of all rounds. The caller must watch its log.
+    pub(in crate::groups) fn set_aside(&mut self, id: ShareId) {
+        if let Some(turn) = self.by_partition.get(&id) {
+            self.order.remove(turn);
+            self.aside.insert((id.key, id.group));
+        }
+    }
+
+    /// Returns a partition with new records to the order of each group.
+    pub(in crate::groups) fn note_growth(&mut self, key: PartitionKey) {
+        while let Some(&(_, group)) = self.aside.range((key, 0)..=(key, u64::MAX)).next() {
+            self.return_to_order(ShareId { group, key });
+        }
+    }
+
+    fn return_to_order(&mut self, id: ShareId) {
+        if self.aside.remove(&(id.key, id.group))
+            && let Some(&turn) = self.by_partition.get(&id)
+        {
+            self.order.insert(turn, id);
+        }
     }
 }
 
 impl Shares {
+    fn line(&self, group: &str, topic: &str) -> Option<u64> {
+        let mut ids = self.in_topic(group, topic).values();
+        ids.find_map(|id| Some(self.turns.by_partition.get(id)?.line))
+    }
+
+    /// Gives a new partition its turn, as one that was never served.
+    pub(super) fn add_turn(&mut self, id: ShareId, partition: &SharePartition) {
+        let line = self.line(&partition.group, &partition.topic);
+        let turns = &mut self.turns;
+        turns.last_line += u64::from(line.is_none());
+        let turn = Turn {
+            line: line.unwrap_or(turns.last_line),
+            served: 0,
+            number: partition.number,
+        };
+        turns.by_partition.insert(id, turn);
+        turns.order.insert(turn, id);
+    }
+
     /// Begins a pass over a group's partitions of a topic. `None` if it has none.
     pub(in crate::groups) fn round(&self, group: &str, topic: &str) -> Option<Round> {
-        let group = self.groups.get(group)?;
-        let (topic, _) = group.topics.get_key_value(topic)?;
+        let line = self.line(group, topic)?;
         let first_at = |served| Turn {
-            group: group.number,
-            topic: Rc::clone(topic),
+            line,
             served,
             number: 0,
         };
         Some(Round {
-            start: Bound::Included(first_at(0)),
+            start: first_at(0),
             end: first_at(self.turns.last_served + 1),
         })
-    }
-
-    fn turn(&self, id: ShareId) -> Option<Turn> {
-        Some(Turn::new(id, self.get(id)?, *self.turns.served.get(&id)?))
-    }
-
-    /// Moves a partition to the back of the order.
-    pub(in crate::groups) fn note_served(&mut self, id: ShareId) {
-        let Some(mut turn) = self.turn(id) else {
-            return;
-        };
-        let turns = &mut self.turns;
-        turns.last_served += 1;
-        turns.served.insert(id, turns.last_served);
-        if turns.order.remove(&turn).is_some() {
-            turn.served = turns.last_served;
-            turns.order.insert(turn, id);
-        }
     }
 
     /// Whether a partition has no job to deliver under any config.
@@ -127,33 +142,10 @@ impl Shares {
             && self.backlogs.first_offered(id).is_none()
     }
 
-    /// Leaves a drained partition out of all rounds. The caller must watch its log.
-    pub(in crate::groups) fn set_aside(&mut self, id: ShareId) {
-        if let Some(turn) = self.turn(id) {
-            self.turns.order.remove(&turn);
-            self.turns.aside.insert((id.key, id.group));
-        }
-    }
-
-    /// Returns a partition with new records to the order of each group.
-    pub(in crate::groups) fn note_growth(&mut self, key: PartitionKey) {
-        while let Some(&(_, group)) = self.turns.aside.range((key, 0)..=(key, u64::MAX)).next() {
-            self.return_to_order(ShareId { group, key });
-        }
-    }
-
     /// Follows a change that may have made a job available without an append.
     pub(super) fn note_ready(&mut self, id: ShareId) {
-        self.return_to_order(id);
+        self.turns.return_to_order(id);
         self.woken.insert(id);
-    }
-
-    fn return_to_order(&mut self, id: ShareId) {
-        if self.turns.aside.remove(&(id.key, id.group))
-            && let Some(turn) = self.turn(id)
-        {
-            self.turns.order.insert(turn, id);
-        }
     }
 }
 
@@ -168,9 +160,16 @@ impl Shares {
         let (turns, count) = (&self.turns, self.partitions.len());
         let placed = turns.order.len() + turns.aside.len();
         assert_eq!(placed, count, "turns are miscounted");
-        assert_eq!(turns.served.len(), count, "turns are miscounted");
-        for &id in self.partitions.keys() {
-            let has_turn = self.turn(id).and_then(|it| turns.order.get(&it)) == Some(&id);
+        assert_eq!(turns.by_partition.len(), count, "turns are miscounted");
+        for (&id, partition) in &self.partitions {
+            let turn = turns.by_partition.get(&id);
+            let line = self.line(&partition.group, &partition.topic);
+            assert_eq!(
+                turn.map(|turn| turn.line),
+                line,
+                "{id:?} is in another line"
+            );
+            let has_turn = turn.and_then(|turn| turns.order.get(turn)) == Some(&id);
             let is_aside = turns.aside.contains(&(id.key, id.group));
             assert!(has_turn != is_aside, "{id:?} has no turn, or two");
         }
