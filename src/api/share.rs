@@ -156,6 +156,45 @@ pub(crate) struct Job<'a> {
     pub(crate) stored: StoredRecord<'a>,
 }
 
+/// The size of a [`Lease`] in the response to `TAKE as=binary`.
+pub(crate) const LEASE_BYTES: usize = 24;
+
+/// What a job has beside its record.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lease {
+    pub(crate) receipt: Receipt,
+    /// 1 for the first delivery.
+    pub(crate) delivery: u32,
+    pub(crate) partition: u32,
+}
+
+impl Lease {
+    pub(crate) fn of(job: &Job<'_>) -> Self {
+        Self {
+            receipt: job.receipt,
+            delivery: job.delivery.into(),
+            partition: job.partition,
+        }
+    }
+
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.receipt.digits());
+        out.extend_from_slice(&self.delivery.to_be_bytes());
+        out.extend_from_slice(&self.partition.to_be_bytes());
+    }
+
+    #[cfg(feature = "cli")]
+    pub(crate) fn decode(bytes: &[u8; LEASE_BYTES]) -> Option<Self> {
+        let (rest, partition) = bytes.split_last_chunk()?;
+        let (receipt, delivery) = rest.split_last_chunk()?;
+        Some(Self {
+            receipt: Receipt::parse(receipt)?,
+            delivery: u32::from_be_bytes(*delivery),
+            partition: u32::from_be_bytes(*partition),
+        })
+    }
+}
+
 /// What a worker does with a record that it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ack<'a> {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::records::{Pool, Records};
+use crate::api::share::{LEASE_BYTES, Lease};
 use crate::client::admin::config_words;
 use crate::client::words::{group_line, number_of, numbers, text_of, topic_word};
 use crate::client::{Admin, Error};
-use crate::protocol::line::jobs::{LEASE_BYTES, Lease};
 
 /// The response to `QUEUE`.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use super::{Form, replies};
-use crate::api::share::{Job, Jobs, Receipt};
+use crate::api::share::{Job, Jobs, LEASE_BYTES, Lease, Receipt};
 use crate::format::{Layout, v2};
 use crate::util::json;
 
@@ -14,45 +14,6 @@ pub(crate) enum JobForm {
     Json,
     /// The leases of all jobs, and then their records as `FETCH` sends them.
     Binary,
-}
-
-/// The size of a [`Lease`] in a binary response.
-pub(crate) const LEASE_BYTES: usize = 24;
-
-/// What a job has beside its record.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Lease {
-    pub(crate) receipt: Receipt,
-    /// 1 for the first delivery.
-    pub(crate) delivery: u32,
-    pub(crate) partition: u32,
-}
-
-impl Lease {
-    fn of(job: &Job<'_>) -> Self {
-        Self {
-            receipt: job.receipt,
-            delivery: job.delivery.into(),
-            partition: job.partition,
-        }
-    }
-
-    fn encode(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.receipt.digits());
-        out.extend_from_slice(&self.delivery.to_be_bytes());
-        out.extend_from_slice(&self.partition.to_be_bytes());
-    }
-
-    #[cfg(feature = "cli")]
-    pub(crate) fn decode(bytes: &[u8; LEASE_BYTES]) -> Option<Self> {
-        let (rest, partition) = bytes.split_last_chunk()?;
-        let (receipt, delivery) = rest.split_last_chunk()?;
-        Some(Self {
-            receipt: Receipt::parse(receipt)?,
-            delivery: u32::from_be_bytes(*delivery),
-            partition: u32::from_be_bytes(*partition),
-        })
-    }
 }
 
 /// Appends the response. `note_end` gets each receipt, with the position of its job's last byte

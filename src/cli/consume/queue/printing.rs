@@ -7,11 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use super::{JobId, Worker};
-use crate::api::share::Receipt;
+use crate::api::share::{Lease, Receipt};
 use crate::cli::consume::jobs::Outcome;
 use crate::cli::signals;
 use crate::client::{Admin, Endpoint, Fetched};
-use crate::protocol::line::jobs::Lease;
 use crate::util::timeout::within;
 
 /// Records that are printed at once.
