@@ -119,8 +119,8 @@ pub(super) fn rest_of(line: &[u8], first: &[u8]) -> Rest {
     match find_verb(line).map(|verb| verb.shape) {
         None | Some(Shape::Line) => Rest::Lines(0),
         Some(Shape::Records) if are_values => Rest::Bytes(number(4)),
-        Some(Shape::Jobs) if is_binary => Rest::Bytes(number(2)),
-        Some(Shape::Lines | Shape::Records | Shape::Jobs) => Rest::Lines(number(1)),
+        Some(Shape::Records) if is_binary => Rest::Bytes(number(2)),
+        Some(Shape::Lines | Shape::Records) => Rest::Lines(number(1)),
         Some(Shape::Bytes) => Rest::Bytes(number(1)),
         Some(Shape::Stream) => Rest::Stream { are_values },
     }

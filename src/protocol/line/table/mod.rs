@@ -28,10 +28,8 @@ pub(crate) enum Shape {
     Line,
     /// As many lines as its first number says; none after a bare `OK`.
     Lines,
-    /// The same, but with `as=value` as many bytes as its fourth number says.
+    /// The same, but with `as=value` or `as=binary` as many bytes as its last number says.
     Records,
-    /// Lines, but with `as=binary` as many bytes as its second number says.
-    Jobs,
     /// As many bytes as its first number says.
     Bytes,
     /// Lines, until the client sends one.
@@ -442,12 +440,11 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         name: "TAKE",
         usage: "TAKE <queue> <topic> [max=1] [wait=<ms>] [lock=<ms>] [from=earliest|latest] [on_close=keep|release] [as=tsv|json|binary]",
         reply: "OK <n>, then n lines: receipt, delivery, partition, offset, timestamp, key, value",
-        shape: Shape::Jobs,
+        shape: Shape::Records,
         options: &["max", "wait", "lock", "from", "on_close", "as"],
         about: &[
             "Locks records for one worker of a queue. ACCEPT, RELEASE, REJECT and RENEW take their receipts, on any connection.",
             "A record is delivered again when its lock expires (30000 ms by default). The first TAKE creates the queue.",
-            "as=binary is for programs that decode stored records: OK <n> <bytes>, then that many bytes.",
         ],
         syntax: Syntax::Line(queue::take),
     },
