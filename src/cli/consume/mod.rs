@@ -127,7 +127,7 @@ fn early_close_message(args: &Args, close: &EarlyClose) -> String {
             None => "--count N takes exactly N",
         };
         sentences.push(format!(
-            "The records of its last read are not done, and {effect}; {remedy}"
+            "The records that it read last are not done, and {effect}; {remedy}"
         ));
     }
     sentences.join(". ")

@@ -200,41 +200,58 @@ fn slow_workers_share_the_jobs() {
     assert_eq!(text.lines().count() + others.lines().count(), 20);
 }
 
-#[test]
-fn a_job_that_crashes_the_reader_is_kept_and_no_other() {
-    for is_socket in [false, true] {
-        let broker = with_records(60);
-        let (poison, mut processed) = (lines(20..21), String::new());
-        let mut crashes = 0;
-        while !processed.ends_with(&lines(59..60)) {
-            let (reader, writer): (OwnedFd, OwnedFd) = if is_socket {
-                let (reader, writer) = UnixStream::pair().unwrap();
-                (reader.into(), writer.into())
-            } else {
-                let (reader, writer) = pipe().unwrap();
-                (reader.into(), writer.into())
-            };
-            let child = Command::new(BINARY)
-                .args(["consume", "t", "--queue", "g", "--connect", broker.addr()])
-                .stdout(writer)
-                .stderr(Stdio::piped())
-                .spawn()
-                .unwrap();
-            let (mut reader, mut line) = (File::from(reader), [0; LINE_BYTES]);
-            while reader.read_exact(&mut line).is_ok() && line != poison.as_bytes() {
-                processed += std::str::from_utf8(&line).unwrap();
-            }
-            drop(reader);
-            let message = ended(child).err;
-            if line == poison.as_bytes() {
-                crashes += 1;
-                assert!(message.contains("delivery counts"), "{message}");
-                assert!(crashes <= 6, "{is_socket}: the job blocks the queue");
-            }
+/// Restarts a worker whose reader takes this long for a job and crashes at `poison`, until no job
+/// is left. Returns the jobs that it has processed, and those that the queue has kept.
+fn crash_at(poison: usize, count: usize, job_time: Duration, is_socket: bool) -> (String, String) {
+    let broker = with_records(count);
+    let (poison, mut processed) = (lines(poison..poison + 1), String::new());
+    for crashes in 0.. {
+        assert!(crashes <= 6, "{is_socket}: the job blocks the queue");
+        let (reader, writer): (OwnedFd, OwnedFd) = if is_socket {
+            let (reader, writer) = UnixStream::pair().unwrap();
+            (reader.into(), writer.into())
+        } else {
+            let (reader, writer) = pipe().unwrap();
+            (reader.into(), writer.into())
+        };
+        let child = Command::new(BINARY)
+            .args(["consume", "t", "--queue", "g", "--connect", broker.addr()])
+            .stdout(writer)
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (mut reader, mut line) = (File::from(reader), [0; LINE_BYTES]);
+        while reader.read_exact(&mut line).is_ok() && line != poison.as_bytes() {
+            processed += std::str::from_utf8(&line).unwrap();
+            std::thread::sleep(job_time);
         }
+        drop(reader);
+        let message = ended(child).err;
+        if line != poison.as_bytes() {
+            break;
+        }
+        assert!(message.contains("delivery counts"), "{message}");
+    }
+    run(&broker, &["queues", "replay", "g"]).good();
+    (processed, rest(&broker, "--queue"))
+}
+
+#[test]
+fn a_job_that_crashes_a_slow_reader_is_kept_and_no_other() {
+    for is_socket in [false, true] {
+        let (processed, kept) = crash_at(2, 4, LONG_JOB, is_socket);
+        assert_eq!(processed, lines(0..2) + &lines(3..4), "{is_socket}");
+        assert_eq!(kept, lines(2..3), "{is_socket}");
+    }
+}
+
+#[test]
+fn a_job_that_crashes_a_fast_reader_is_kept_and_the_later_ones_run() {
+    for is_socket in [false, true] {
+        let (processed, kept) = crash_at(20, 60, Duration::ZERO, is_socket);
         assert!((0..60).all(|n| n == 20 || processed.contains(&lines(n..n + 1))));
-        run(&broker, &["queues", "replay", "g"]).good();
-        assert_eq!(rest(&broker, "--queue"), poison, "{is_socket}");
+        assert!(lines(0..21).ends_with(&kept), "{is_socket}: {kept}");
+        assert!(kept.ends_with(&lines(20..21)), "{is_socket}: {kept}");
     }
 }
 

@@ -9,19 +9,18 @@
 //! | `passed` | was followed by another read |
 //! | `confirmed` | is done |
 //!
-//! The last two are the same unless the reader has a *lookahead*: `xargs` reads the next record
-//! while it still runs one, or several with `-P`. That shows only at its start, as the records that
-//! it passes before its first pause.
+//! The last two are the same unless the reader may read ahead of its work (`lookahead.rs`).
 
 use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
+use super::lookahead::{BURST_BYTES_MAX, Lookahead, Read};
 use super::outlet::Outlet;
-use super::pace::{PAUSE_TARGET, Pace};
+use super::pace::Pace;
 
-/// A reader that passes more records without a pause is taken to be fast instead.
-const LOOKAHEAD_MAX: usize = 16;
+/// A reader that takes fewer bytes, and leaves the rest in the pipe, has no buffer.
+const BUFFER_BYTES_MIN: u64 = 1024;
 
 /// No further chunk is written while done records have been waiting this long for the broker.
 const ACKNOWLEDGEMENT_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -67,10 +66,7 @@ pub(super) struct Feed {
     read: u64,
     passed: u64,
     confirmed: u64,
-    /// In records; `None` until it is known.
-    lookahead: Option<usize>,
-    /// The number of done records that have left `entries`.
-    forgotten: usize,
+    lookahead: Lookahead,
     pub(super) first_read_at: Instant,
     is_drained: bool,
     /// Whether no further chunk may begin.
@@ -100,8 +96,7 @@ impl Feed {
             read: 0,
             passed: 0,
             confirmed: 0,
-            lookahead: None,
-            forgotten: 0,
+            lookahead: Lookahead::default(),
             first_read_at: now,
             is_drained: false,
             is_stopped: false,
@@ -185,13 +180,14 @@ impl Feed {
     /// Counts everything that was read as done.
     pub(super) fn confirm_reads(&mut self) {
         self.confirmed = self.read;
+        self.lookahead.note_drained();
     }
 
     /// Forgets the done records, and returns their number.
     pub(super) fn take_done(&mut self) -> usize {
         let count = self.count_until(self.confirmed);
         self.entries.drain(..count);
-        self.forgotten = self.forgotten.saturating_add(count);
+        self.lookahead.note_finished(count);
         count
     }
 
@@ -256,8 +252,9 @@ impl Feed {
             }
             self.note_reads(pause);
             if self.outlet.is_gone {
-                if !was_gone {
-                    self.note_close();
+                if !was_gone && !self.is_stopped {
+                    self.lookahead.note_close();
+                    self.confirm_passed();
                 }
                 break;
             }
@@ -287,12 +284,23 @@ impl Feed {
             return;
         }
         let now = Instant::now();
-        if self.has_read() {
-            self.estimate_lookahead(pause);
-        } else {
+        let is_unbuffered = read < self.written && read - self.read < BUFFER_BYTES_MIN;
+        let elapsed = self.checked_at.duration_since(self.first_read_at);
+        self.lookahead.note_read(Read {
+            pause,
+            elapsed: self.has_read().then_some(elapsed),
+            is_unbuffered,
+            records: self.count_until(read) - self.count_until(self.read),
+            passed: self.count_until(self.passed),
+        });
+        if !self.has_read() {
             self.first_read_at = now;
         }
         (self.passed, self.read) = (self.read, read);
+        // A reader that stops exactly after a record has read each of the earlier ones separately.
+        if is_unbuffered && let Some(start) = self.start_of_record_until(read) {
+            self.passed = self.passed.max(start);
+        }
         self.confirm_passed();
         if self.count_until(self.confirmed) > 0 {
             self.unacknowledged_since.get_or_insert(now);
@@ -308,47 +316,35 @@ impl Feed {
         }
     }
 
-    fn estimate_lookahead(&mut self, pause: Duration) {
-        let count = self.count_until(self.passed);
-        if self.lookahead.is_none() {
-            self.lookahead = match count {
-                0..=LOOKAHEAD_MAX => (pause >= PAUSE_TARGET).then_some(count),
-                _ => Some(0),
-            };
-            return;
-        }
-        // A busy machine can interrupt a reader that is still filling its lookahead. Such a reader
-        // has been fast on average, and its real pause is far longer than all that came before.
-        let total = self.forgotten.saturating_add(count);
-        let elapsed = self.checked_at.duration_since(self.first_read_at);
-        let before = elapsed.saturating_sub(pause);
-        let was_fast = u32::try_from(total).is_ok_and(|total| before < PAUSE_TARGET * total);
-        if total <= LOOKAHEAD_MAX && was_fast && pause >= PAUSE_TARGET.max(before * 2) {
-            self.lookahead = Some(total);
-        }
+    /// The start of the record that ends at `position`, if there is one.
+    fn start_of_record_until(&self, position: u64) -> Option<u64> {
+        let mut latest = self.entries.range(..self.count_until(position)).rev();
+        latest.next().filter(|last| last.end == position)?;
+        Some(latest.next()?.end)
     }
 
-    /// A reader that ends in its first pause may have a lookahead, or fast jobs and one that has
-    /// crashed it. A wrong guess would make the others share that job's fate, so it allows only one.
-    fn note_close(&mut self) {
-        if self.lookahead.is_none() && !self.is_stopped {
-            let has_paused = self.active_at.elapsed() >= PAUSE_TARGET;
-            let is_ahead = has_paused && self.count_until(self.passed) == 1;
-            self.lookahead = Some(usize::from(is_ahead));
-            self.confirm_passed();
-        }
-    }
-
+    /// Counts the passed records as done, except those that the reader may still be processing.
     fn confirm_passed(&mut self) {
-        let position = match self.lookahead {
-            None => None,
-            Some(0) => Some(self.passed),
-            Some(count) => {
-                let last = self.count_until(self.passed).checked_sub(count + 1);
+        let Some(depth) = self.lookahead.depth() else {
+            return;
+        };
+        let passed = self.count_until(self.passed);
+        let position = match depth.max(self.burst_count(passed)) {
+            0 => Some(self.passed),
+            count => {
+                let last = passed.checked_sub(count + 1);
                 last.and_then(|index| Some(self.entries.get(index)?.end))
             }
         };
         self.confirmed = self.confirmed.max(position.unwrap_or_default());
+    }
+
+    /// How many of the latest passed records may belong to a burst. The last one does whatever its
+    /// size, because `xargs` notices a failed job only after it has read the next.
+    fn burst_count(&self, passed: usize) -> usize {
+        let earlier = self.count_until(self.read.saturating_sub(BURST_BYTES_MAX));
+        let count = passed.saturating_sub(earlier).max(1);
+        count.min(self.lookahead.burst())
     }
 
     /// A failed acknowledgement is how the caller learns that the next records are no longer its

@@ -8,6 +8,7 @@
 //! The caller keeps its own list of the records that it has pushed, in the same order.
 
 mod feed;
+mod lookahead;
 mod outlet;
 mod pace;
 #[cfg(test)]

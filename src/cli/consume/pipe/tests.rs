@@ -5,6 +5,8 @@ use std::io::{Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
+use rustix::io::ioctl_fionread;
+
 use super::*;
 
 /// A feed without a thread, its reader, and another writer.
@@ -87,18 +89,78 @@ fn done_after_pauses(pauses: &[u64]) -> Vec<usize> {
 fn the_records_that_a_reader_passes_before_its_first_pause_stay_in_progress() {
     assert_eq!(done_after_pauses(&[0, 10, 10, 10]), [0, 1, 2, 3]);
     assert_eq!(done_after_pauses(&[0, 0, 10, 10]), [0, 0, 1, 2]);
-    assert_eq!(done_after_pauses(&[0, 0, 0, 0, 50, 50]), [0, 0, 0, 0, 1, 2]);
+    assert_eq!(done_after_pauses(&[0, 0, 0, 0, 50, 50]), [0, 0, 0, 0, 0, 1]);
 }
 
 #[test]
 fn a_short_interruption_does_not_hide_a_lookahead() {
     let done = done_after_pauses(&[0, 0, 15, 0, 0, 500, 500, 500, 500]);
-    assert_eq!(done, [0, 0, 1, 2, 3, 3, 3, 3, 4]);
+    assert_eq!(done, [0, 0, 1, 2, 2, 2, 2, 3, 4]);
 }
 
 #[test]
 fn a_long_job_gives_a_slow_reader_no_lookahead() {
     assert_eq!(done_after_pauses(&[0, 15, 15, 500, 15]), [0, 1, 2, 3, 4]);
+}
+
+/// The number of done records after a reader with this buffer has taken at least `count` of them
+/// without a pause, and has closed the pipe.
+fn done_after_burst(entry: Entry, count: u64, buffer_bytes: usize) -> usize {
+    let (mut feed, mut reader, _) = open(false);
+    let record = "a".repeat(usize::try_from(entry.end).unwrap() - 1) + "\n";
+    for _ in 0..count * 2 + 2 {
+        feed.push(record.as_bytes(), &[entry]);
+    }
+    let (mut buffer, mut taken, mut done) = (vec![0; buffer_bytes], 0, 0);
+    while taken < count * entry.end {
+        // A reader without a buffer is checked only when it has emptied the pipe.
+        let mut is_due = buffer_bytes > 1;
+        while is_due || ioctl_fionread(&reader).unwrap() == 0 {
+            feed.active_at = feed.checked_at;
+            feed.advance().unwrap();
+            done += feed.take_done();
+            feed.note_acknowledged();
+            is_due = false;
+        }
+        taken += reader.read(&mut buffer).unwrap() as u64;
+    }
+    drop(reader);
+    // A process that another test is starting may hold the descriptor for a moment.
+    while !feed.outlet.is_gone {
+        feed.active_at = feed.checked_at;
+        feed.advance().unwrap();
+    }
+    done + feed.take_done()
+}
+
+fn entry(end: u64, is_alone: bool) -> Entry {
+    Entry { end, is_alone }
+}
+
+#[test]
+fn a_reader_with_a_buffer_finishes_no_record_of_a_burst() {
+    for is_alone in [false, true] {
+        for count in [2, 5, 20, 100] {
+            let done = done_after_burst(entry(10, is_alone), count, 8192);
+            assert_eq!(done, 0, "{is_alone} {count}");
+        }
+    }
+}
+
+#[test]
+fn a_burst_keeps_a_limited_number_of_records_and_bytes_unfinished() {
+    // Each also keeps the record of the last read.
+    assert_eq!(done_after_burst(entry(2, true), 502, 8192), 1);
+    assert_eq!(done_after_burst(entry(2, true), 501, 8192), 0);
+    assert_eq!(done_after_burst(entry(1024, true), 100, 8192), 92);
+    assert_eq!(done_after_burst(entry(8192, true), 100, 8192), 98);
+}
+
+#[test]
+fn a_reader_without_a_buffer_finishes_all_records_before_its_last() {
+    // On a busy machine, the chunks stay small, and the reader may end with one.
+    let finishes = |count| done_after_burst(entry(10, false), count, 1) as u64 == count - 1;
+    assert!((40..80).any(finishes));
 }
 
 #[test]
