@@ -77,7 +77,7 @@ function request([key, keyKind, keyVersion, , partition, valueKind, version, mes
     // The broker writes the schema id anew, and an old header would contradict it.
     if (subject) headers = headers.filter(([name]) => name !== `__${part}_schema_id`);
     // An edited copy keeps its type, and the place of its schema id.
-    if (subject && original?.kind === kind) Object.assign(record, original.shape, { [`${part}_original_base64`]: undefined });
+    if (subject && original?.kind === kind) Object.assign(record, original.shape, { key_original_base64: undefined, value_has_undecoded_fields: undefined });
     return subject;
   }
 
@@ -379,7 +379,7 @@ export function produceForm(/** @type {string} */ topic, /** @type {AbortSignal}
     const isTombstone = draft.record.value === null;
     const unused = (/** @type {string[]} */ own, /** @type {HTMLSelectElement} */ select) => !select.value.startsWith(WITHOUT_ID) && !own.includes(subjectOf(select.value) ?? '') && own[0];
     const ignored = [key.value && unused(subjects.key, keyKind), !isTombstone && unused(subjects.value, kind)].filter(Boolean);
-    const losesFields = Boolean(encoding.schema && copied.value?.shape?.value_original_base64);
+    const losesFields = Boolean(encoding.schema && copied.value?.shape?.value_has_undecoded_fields);
     const aboutKey = where ? [`Key: ${key.value}`, where, what] : ['It has no key, so it deletes nothing.'];
     return {
       question: isTombstone ? 'Produce a tombstone?' : ignored.length ? 'Produce a record without its schema?' : isDoubtful ? 'Produce a record that may leave an older value?'

@@ -32,6 +32,7 @@ pub(crate) struct Origin {
     pub(crate) type_name: Option<String>,
     pub(crate) framing: Option<String>,
     pub(crate) message_indexes: Option<Vec<usize>>,
+    pub(crate) has_undecoded_fields: bool,
     pub(crate) original: Option<Vec<u8>>,
 }
 
@@ -43,6 +44,7 @@ impl Origin {
             type_name: self.type_name,
             framing: self.framing.as_deref().map(Framing::parse).transpose()?,
             indexes: self.message_indexes,
+            has_undecoded_fields: self.has_undecoded_fields,
             original: self.original,
         })
     }
@@ -133,7 +135,8 @@ struct JsonFields {
     value_type: Option<String>,
     value_framing: Option<String>,
     value_message_indexes: Option<Vec<usize>>,
-    value_original_base64: Option<String>,
+    #[serde(default)]
+    value_has_undecoded_fields: bool,
     value_error: Option<String>,
 }
 
@@ -148,6 +151,7 @@ impl JsonFields {
             type_name: self.key_type.take(),
             framing: self.key_framing.take(),
             message_indexes: self.key_message_indexes.take(),
+            has_undecoded_fields: false,
             original: bytes("key_original", None, self.key_original_base64.take())?,
         };
         let value = Origin {
@@ -155,7 +159,8 @@ impl JsonFields {
             type_name: self.value_type.take(),
             framing: self.value_framing.take(),
             message_indexes: self.value_message_indexes.take(),
-            original: bytes("value_original", None, self.value_original_base64.take())?,
+            has_undecoded_fields: self.value_has_undecoded_fields,
+            original: None,
         };
         Ok([key, value])
     }

@@ -11,7 +11,7 @@ use super::{Dialect, Epoch, Parsed, Schema, Shape, avro, protobuf};
 /// The first allocation for an encoded record, which most records fit.
 const RECORD_CAPACITY: usize = 1000;
 
-/// Of the JSON to which the original bytes of a key or value are decoded.
+/// Of the JSON to which the original bytes of a key are decoded.
 const ORIGINAL_JSON_BYTES_MAX: usize = 64 << 20;
 
 /// What the user has chosen for all keys or all values.
@@ -94,19 +94,13 @@ impl Schema {
     ) -> Result<Written, Error> {
         let root = self.root(shape, target)?;
         let mut written = root.start(shape, target)?;
-        if let Some(original) = &shape.original {
+        let original = shape.original.as_deref();
+        if let Some(payload) = original.and_then(|stored| self.payload_in(stored, shape)) {
             let mut kept = written.clone();
-            if let Some(payload) = self.payload_in(original, shape) {
-                kept.bytes.extend_from_slice(payload);
-                if self.is_read_as(&kept, &root, document) {
-                    return Ok(kept);
-                }
-            }
+            kept.bytes.extend_from_slice(payload);
             // An edited key is another key.
-            if !target.is_key {
-                refuse!(
-                    "it has fields that were not decoded, which an edit or another schema would lose; decode it with a schema that declares them, or remove value_original_base64 to drop them"
-                );
+            if self.is_read_as(&kept, &root, document) {
+                return Ok(kept);
             }
         }
         root.put_payload(document, &mut written.bytes)?;
@@ -138,6 +132,12 @@ impl Schema {
     }
 
     pub(super) fn root(&self, shape: &Shape, target: &Target) -> Result<Root<'_>, Error> {
+        if shape.has_undecoded_fields {
+            refuse!(
+                "it has fields that were not decoded, and would be lost; decode it with a schema \
+                 that declares them, or remove value_has_undecoded_fields to drop them"
+            );
+        }
         let wanted = shape.type_name.as_deref();
         let lacking = |name: &str| {
             Error::Invalid(format!(

@@ -18,7 +18,10 @@ pub(crate) struct Shape {
     pub(crate) framing: Option<Framing>,
     /// Its Protobuf message indexes, if we would write others. Empty if it had none.
     pub(crate) indexes: Option<Vec<usize>>,
-    /// The stored bytes of a key that encoding would change, or of a value with undecoded fields.
+    /// Whether a value has Protobuf fields that its JSON lacks. Its stored bytes are not kept,
+    /// because they would still hold whatever a user removes from that JSON.
+    pub(crate) has_undecoded_fields: bool,
+    /// The stored bytes of a key that encoding would change.
     pub(crate) original: Option<Vec<u8>>,
 }
 
@@ -38,9 +41,11 @@ impl Shape {
             let name = name("key_message_indexes", "value_message_indexes");
             object.numbers(name, indexes.iter().copied());
         }
+        if self.has_undecoded_fields {
+            object.flag("value_has_undecoded_fields", true);
+        }
         if let Some(bytes) = &self.original {
-            let name = name("key_original_base64", "value_original_base64");
-            object.text(name, &STANDARD.encode(bytes));
+            object.text("key_original_base64", &STANDARD.encode(bytes));
         }
     }
 }
@@ -63,12 +68,16 @@ impl Schema {
             type_name: type_name.map(str::to_owned),
             framing: Some(framed.framing),
             indexes: None,
+            has_undecoded_fields: false,
             original: None,
         };
         let json = self.decode_noting(framed, bytes_max, Some(&mut shape))?;
         // Compaction and partitioners compare the bytes of keys.
-        if is_key && shape.original.is_none() && !self.reproduces(&json, &shape, framed.bytes) {
-            shape.original = Some(framed.bytes.to_vec());
+        if is_key {
+            shape.has_undecoded_fields = false;
+            if !self.reproduces(&json, &shape, framed.bytes) {
+                shape.original = Some(framed.bytes.to_vec());
+            }
         }
         Ok((json, shape))
     }

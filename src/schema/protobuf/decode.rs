@@ -32,7 +32,7 @@ impl File {
         if let Some(shape) = shape {
             shape.type_name = (!found.is_arbitrary).then(|| found.message.full_name().to_owned());
             shape.indexes = found.unusual_indexes;
-            shape.original = printed.is_partial.then(|| framed.bytes.to_vec());
+            shape.has_undecoded_fields = printed.is_partial;
         }
         Ok(printed.out)
     }

@@ -1,5 +1,7 @@
 //! A decoded key or value that is written again is the same key or value.
 
+use std::cell::Cell;
+
 use fastrand::Rng;
 use prost_reflect::DynamicMessage;
 
@@ -77,7 +79,8 @@ fn load(schema: &Schema, line: &str) -> [Result<Written, Error>; 2] {
     })
 }
 
-/// Checks the key and all of the value but its payload. Returns that payload.
+/// Checks the key and all of the value but its payload. Returns that payload, or `None` if the
+/// value is refused for its undecoded fields.
 #[track_caller]
 fn reload(
     schema: &Schema,
@@ -85,15 +88,20 @@ fn reload(
     indexes: &[u8],
     payload: &[u8],
     message: Option<&str>,
-) -> Vec<u8> {
+) -> Option<Vec<u8>> {
     let stored = frame(framing, indexes, payload);
     let line = line_of(schema, &framed(&stored, framing).preferring(message));
-    let [key, value] = load(schema, &line).map(Result::unwrap);
-    assert_eq!(key, stored, "{line}");
+    let [key, value] = load(schema, &line);
+    assert_eq!(key.unwrap(), stored, "{line}");
+    if line.contains("value_has_undecoded_fields") {
+        assert_says(&value.unwrap_err(), "fields that were not decoded");
+        return None;
+    }
+    let value = value.unwrap();
     let (prefix, payload) = value.bytes.split_at(stored.bytes.len() - payload.len());
     assert!(stored.bytes.starts_with(prefix), "{line}");
     assert_eq!(value.header, stored.header, "{line}");
-    payload.to_vec()
+    Some(payload.to_vec())
 }
 
 fn for_each_framing(check: impl Fn(Framing, &mut Rng)) {
@@ -124,6 +132,7 @@ fn an_unedited_line_of_protobuf_is_the_same_record() {
         ("Refunded", &[2, 2]),
         ("Refunded", &[]),
     ];
+    let loaded = Cell::new(0);
     for_each_framing(|framing, random| {
         let (name, indexes) = forms[random.usize(..if framing.is_prefix() { 4 } else { 3 })];
         let is_named = indexes.is_empty() || framing == Framing::None;
@@ -137,8 +146,16 @@ fn an_unedited_line_of_protobuf_is_the_same_record() {
         );
         let message = file.find_message(Some(name)).unwrap();
         let read = |bytes: &[u8]| DynamicMessage::decode(message.clone(), bytes).unwrap();
-        assert_eq!(read(&again), read(&payload), "{payload:?}");
+        if let Some(again) = again {
+            assert_eq!(read(&again), read(&payload), "{payload:?}");
+            loaded.set(loaded.get() + 1);
+        }
     });
+    assert!(
+        loaded.get() > 50,
+        "only {} values were loaded",
+        loaded.get()
+    );
 }
 
 /// A record of [`AVRO`], with the liberties that the encoding leaves to a writer.
@@ -170,10 +187,13 @@ fn an_unedited_line_of_avro_is_the_same_record() {
     let [record, bytes] = [AVRO, r#""bytes""#].map(|text| parse(Language::Avro, text));
     for_each_framing(|framing, random| {
         let payload = random_avro(random);
-        let again = reload(&record, framing, &[], &payload, None);
+        let again = reload(&record, framing, &[], &payload, None).unwrap();
         assert_eq!(decode(&record, &again), decode(&record, &payload));
         let payload = [4, random.u8(..), random.u8(..)];
-        assert_eq!(reload(&bytes, framing, &[], &payload, None), payload);
+        assert_eq!(
+            reload(&bytes, framing, &[], &payload, None).unwrap(),
+            payload
+        );
     });
 }
 
@@ -195,7 +215,7 @@ fn an_unedited_line_of_json_is_the_same_record() {
             0 => a.to_owned(),
             _ => format!(r#"{{"z":{space}{a},{space}"a":{b}}}"#),
         };
-        let again = reload(&schema, framing, &[], text.as_bytes(), None);
+        let again = reload(&schema, framing, &[], text.as_bytes(), None).unwrap();
         let read = |bytes| serde_json::from_slice::<Value>(bytes).unwrap();
         assert_eq!(read(&again), read(text.as_bytes()));
     });
@@ -213,7 +233,7 @@ fn a_line_has_original_bytes_only_where_encoding_would_not_do() {
     assert!(!line(&[8, 2, 0x28, 1]).contains("original"));
 
     let unordered = line(&[0x28, 1, 8, 2]);
-    assert!(unordered.contains("key_original") && !unordered.contains("value_original"));
+    assert!(unordered.contains("key_original"));
     let respelled = unordered.replace(r#""a":1"#, r#""a": "1""#);
     assert_eq!(
         load(&schema, &respelled)[0].as_ref().unwrap().bytes,
@@ -224,10 +244,21 @@ fn a_line_has_original_bytes_only_where_encoding_would_not_do() {
         load(&schema, &edited)[0].as_ref().unwrap().bytes,
         [8, 4, 0x28, 1]
     );
+}
 
-    let extended = line(&[8, 2, 0x50, 1]).replace(r#""a":1"#, r#""a":2"#);
-    let [_, value] = load(&schema, &extended);
-    assert_says(&value.unwrap_err(), "fields that were not decoded");
+#[test]
+fn a_line_does_not_keep_what_is_removed_from_its_value() {
+    let schema = payments();
+    // Field 9 is declared, and the extension 10 is not.
+    let stored = Framed::without_id(b"\x4a\x06secret\x50\x01").preferring(Some("Paid"));
+    let (json, shape) = schema.decode_with_shape(&stored, false, 1 << 20).unwrap();
+    assert_eq!(json, r#"{"i":"secret"}"#);
+    let mut members = Vec::new();
+    object(&mut members, |object| shape.write_members(false, object));
+    assert_eq!(
+        String::from_utf8(members).unwrap(),
+        r#"{"value_type":"shop.Paid","value_framing":"none","value_has_undecoded_fields":true}"#
+    );
 }
 
 #[test]
@@ -240,7 +271,7 @@ fn a_nested_message_keeps_the_indexes_of_its_producer() {
     // As Python counts them, with the entry of the map.
     for (indexes, payload) in [([4, 0, 2], [0x0a, 1, b'r']), ([4, 0, 4], [0x10, 0x80, 1])] {
         assert_eq!(
-            reload(&schema, Framing::PrefixId, &indexes, &payload, None),
+            reload(&schema, Framing::PrefixId, &indexes, &payload, None).unwrap(),
             payload
         );
     }
