@@ -36,6 +36,8 @@ const WRAPPERS: [&[u8]; 12] = [
 /// Commands that run one of their arguments as a script, with the same stdin.
 const EVALUATORS: [&[u8]; 5] = [b"eval", b"flock", b"runuser", b"ssh", b"su"];
 
+const STDIN_PATHS: [&[u8]; 3] = [b"/dev/stdin", b"/dev/fd/0", b"/proc/self/fd/0"];
+
 /// Whether the command, or a shell script that it runs, has a `while read` loop over its stdin.
 pub(super) fn has_read_loop(command: &[u8]) -> bool {
     let mut search = Search {
@@ -43,6 +45,7 @@ pub(super) fn has_read_loop(command: &[u8]) -> bool {
         scripts_left: SCRIPTS_MAX,
         functions: Vec::new(),
         calls: HashMap::new(),
+        stdin_variables: Vec::new(),
     };
     let has_loop = search.script(command, true);
     // A function without a visible call may be called through a variable.
@@ -80,6 +83,8 @@ struct Search {
     functions: Vec<Vec<u8>>,
     /// The name of each command, and whether any call of it keeps stdin.
     calls: HashMap<Vec<u8>, bool>,
+    /// The variables that may be set to a name of stdin, as in `IN=${1:-/dev/stdin}`.
+    stdin_variables: Vec<Vec<u8>>,
 }
 
 impl Search {
@@ -125,10 +130,18 @@ impl Search {
                 }
                 (_, b"do" | b"then" | b"else" | b"elif" | b"!") => {}
                 (_, b"function") => function = tokens.next().and_then(Token::into_word),
-                (Token::Word(word), _) => command.words.push(word.clone()),
+                (Token::Word(word), _) => {
+                    self.note_assignment(word);
+                    command.words.push(word.clone());
+                }
+                // `>(...)` reads what is written to it.
+                (Token::Redirection, _) if tokens.next_if_eq(&Token::Open).is_some() => {
+                    skip_parentheses(&mut tokens);
+                }
                 (Token::Input | Token::Redirection, _) => {
                     let target = tokens.next_if(|next| matches!(next, Token::Word(_)));
-                    let is_stdin = matches!(target, Some(Token::Word(name)) if names_stdin(&name));
+                    let is_stdin =
+                        matches!(target, Some(Token::Word(name)) if self.may_be_stdin(&name));
                     command.has_other_input |= token == Token::Input && !is_stdin;
                 }
                 (Token::Separator | Token::Pipe, _) => {
@@ -139,6 +152,21 @@ impl Search {
             }
         }
         has_loop
+    }
+
+    fn note_assignment(&mut self, word: &[u8]) {
+        if is_assignment(word) && names_stdin(word) {
+            let name = word.split(|byte| *byte == b'=').next();
+            self.stdin_variables.extend(name.map(<[u8]>::to_vec));
+        }
+    }
+
+    /// Whether a redirection from this word may keep stdin, also through a variable.
+    fn may_be_stdin(&self, word: &[u8]) -> bool {
+        let is_listed = |name| self.stdin_variables.iter().any(|it| it == name);
+        variable_name(word).is_some_and(is_listed)
+            || names_stdin(word)
+            || names_stdin(expand(word).as_os_str().as_bytes())
     }
 
     /// Whether the command has a loop over the stdin of its block.
@@ -259,13 +287,33 @@ fn expand(word: &[u8]) -> PathBuf {
     let (first, rest) = word.split_at(memchr::memchr(b'/', word).unwrap_or(word.len()));
     let name = match first {
         b"~" => Some(b"HOME".as_slice()),
-        [b'$', b'{', name @ .., b'}'] | [b'$', name @ ..] => Some(name),
-        _ => None,
+        _ => variable_name(first),
     };
     let value = name.and_then(|name| env::var_os(OsStr::from_bytes(name)));
     let mut path = value.unwrap_or_else(|| OsStr::from_bytes(first).to_owned());
     path.push(OsStr::from_bytes(rest));
     path.into()
+}
+
+/// The name in `$NAME` or `${NAME}`.
+fn variable_name(word: &[u8]) -> Option<&[u8]> {
+    match word {
+        [b'$', b'{', name @ .., b'}'] | [b'$', name @ ..] => Some(name),
+        _ => None,
+    }
+}
+
+/// Consumes the tokens up to the `)` that matches a `(` before them.
+fn skip_parentheses(tokens: &mut impl Iterator<Item = Token>) {
+    let mut depth = 1_usize;
+    while depth > 0 {
+        match tokens.next() {
+            Some(Token::Open) => depth += 1,
+            Some(Token::Close) => depth -= 1,
+            Some(_) => {}
+            None => return,
+        }
+    }
 }
 
 fn is_assignment(word: &[u8]) -> bool {
@@ -275,7 +323,8 @@ fn is_assignment(word: &[u8]) -> bool {
 
 /// Whether a redirection from this word keeps stdin, as `<&0` and `< "${1:-/dev/stdin}"` do.
 fn names_stdin(word: &[u8]) -> bool {
-    word == b"0" || memchr::memmem::find(word, b"/dev/stdin").is_some()
+    let has_path = |path: &&[u8]| memchr::memmem::find(word, path).is_some();
+    word == b"0" || STDIN_PATHS.iter().any(has_path)
 }
 
 /// Whether this is a `cat` that passes the job on.
