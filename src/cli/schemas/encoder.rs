@@ -109,8 +109,10 @@ impl Encoder {
             (Framing::None, _) => {}
             _ if ids.is_none() => {
                 let flag = part.select(["--key-schema", "--schema"]);
+                let framing = part.select(["--key-framing", "--framing"]);
                 return Err(format!(
-                    "the {name} needs a schema id, which {label} does not have; name a subject with {flag}"
+                    "the {name} needs a schema id, which {label} does not have; name a subject \
+                     with {flag}, or store it without an id with {framing} none"
                 ));
             }
             _ => {}
