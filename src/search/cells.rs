@@ -1,12 +1,9 @@
 //! A record as named cells of CSV.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-
 use crate::record::NO_TIMESTAMP;
 use crate::util::{json, timestamp};
 
-use super::decimal::Decimal;
+use super::csv::{binary, write_cell_as_string, write_text_as_string};
 use super::decoder::Part;
 use super::path::{DEPTH_MAX, members, unquote, value_length};
 use super::view::View;
@@ -26,7 +23,7 @@ pub(super) const FIELDS_MAX: usize = 1000;
 /// An object with a longer name stays in one cell, because each of its fields would repeat the name.
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// A decoded record. Each member is JSON, possibly with `NaN` or `Infinity`.
+/// A decoded record. Each member is JSON in valid UTF-8, possibly with `NaN` or `Infinity`.
 pub(crate) struct Row {
     /// The values of [`RECORD_COLUMNS`].
     pub(super) record: [Vec<u8>; 4],
@@ -57,17 +54,13 @@ impl Row {
     /// Appends a JSON list of `[heading, cell]`, both ready for CSV. A value with too many fields
     /// is one cell.
     pub(crate) fn write_cells(&self, out: &mut Vec<u8>) {
-        let mut csv = Vec::with_capacity(self.value.len());
-        let mut pair = |name: &str, value: &[u8], out: &mut Vec<u8>| {
+        let pair = |name: &str, value: &[u8], out: &mut Vec<u8>| {
             out.push(b'[');
-            write_text(name.as_bytes(), &mut csv);
-            move_as_string(&mut csv, out);
+            write_text_as_string(name.as_bytes(), out);
             out.push(b',');
-            write_cell(value, &mut csv);
-            move_as_string(&mut csv, out);
+            write_cell_as_string(value, out);
             out.extend_from_slice(b"],");
         };
-        out.reserve(2 * self.value.len());
         out.push(b'[');
         for (name, value) in RECORD_COLUMNS.iter().zip(&self.record) {
             pair(name, value, out);
@@ -87,15 +80,6 @@ impl Row {
         out.pop();
         out.push(b']');
     }
-}
-
-/// Appends the text as a JSON string, and clears it.
-fn move_as_string(text: &mut Vec<u8>, out: &mut Vec<u8>) {
-    match str::from_utf8(text) {
-        Ok(text) => json::string(text, out),
-        Err(_) => json::string(&String::from_utf8_lossy(text), out),
-    }
-    text.clear();
 }
 
 pub(super) fn timestamp_json(ms: i64) -> String {
@@ -128,10 +112,6 @@ pub(super) fn to_json(bytes: Option<&[u8]>) -> Vec<u8> {
     out
 }
 
-fn binary(bytes: &[u8]) -> String {
-    format!("base64:{}", STANDARD.encode(bytes))
-}
-
 fn flatten<'j>(
     object: &'j [u8],
     path: &mut String,
@@ -156,49 +136,5 @@ fn flatten<'j>(
             // An object without members.
             visit(path, b"null");
         }
-    }
-}
-
-/// Appends a JSON value. Null is an empty cell, and numbers keep their digits. Returns whether the
-/// cell got an apostrophe.
-pub(super) fn write_cell(json: &[u8], out: &mut Vec<u8>) -> bool {
-    match json {
-        b"null" => {}
-        [b'"' | b'[' | b'{', ..] => return write_text(&unquote(json), out),
-        _ => out.extend_from_slice(json),
-    }
-    false
-}
-
-/// Appends text, with an apostrophe before a formula. Returns whether it got one.
-pub(super) fn write_text(text: &[u8], out: &mut Vec<u8>) -> bool {
-    // Readers end a cell at a NUL, or drop it and run what follows.
-    if text.contains(&0) {
-        out.extend_from_slice(binary(text).as_bytes());
-        return false;
-    }
-    // Spreadsheets may also split at semicolons and tabs.
-    let is_special = |byte: &u8| matches!(byte, b',' | b'"' | b'\n' | b'\r' | b';' | b'\t');
-    let is_formula = is_formula(text);
-    if !(is_formula || text.is_empty() || text.iter().any(is_special)) {
-        out.extend_from_slice(text);
-        return false;
-    }
-    out.push(b'"');
-    out.extend(is_formula.then_some(b'\''));
-    for piece in text.split_inclusive(|byte| *byte == b'"') {
-        out.extend_from_slice(piece);
-        out.extend(piece.ends_with(b"\"").then_some(b'"'));
-    }
-    out.push(b'"');
-    is_formula
-}
-
-fn is_formula(text: &[u8]) -> bool {
-    match text.trim_ascii() {
-        b"-" | b"+" | b"-Infinity" => false,
-        // Protobuf's 64-bit integers are strings, as are all cells loaded without a schema.
-        number @ [b'-', ..] => Decimal::parse(&String::from_utf8_lossy(number)).is_none(),
-        other => matches!(other, [b'=' | b'+' | b'@', ..]),
     }
 }

@@ -5,6 +5,7 @@
 mod cells;
 mod characters;
 mod condition;
+mod csv;
 mod decimal;
 mod decoder;
 mod doubt;

@@ -7,10 +7,9 @@ use crate::api::{counted, quoted};
 use crate::format::headers;
 use crate::util::json;
 
-use super::cells::{
-    FIELDS_MAX, OTHER_FIELDS, RECORD_COLUMNS, Row, to_json, write_cell, write_text,
-};
+use super::cells::{FIELDS_MAX, OTHER_FIELDS, RECORD_COLUMNS, Row, to_json};
 use super::condition::Subject;
+use super::csv::{write_cell, write_text};
 use super::decoder::Part;
 use super::path::{OUTLINE_PATHS_MIN, Outline, unquote, values_at};
 use super::syntax::parse_subject;

@@ -103,8 +103,7 @@ pub(crate) fn string(text: &str, out: &mut Vec<u8>) {
         out.truncate(start);
         out.extend_from_slice(b"null");
     }
-    // Each character that is left to escape begins with one of these bytes.
-    let is_suspect = |byte| u8::from(matches!(byte, 0x7f | 0xc2 | 0xd8 | 0xe2));
+    let is_suspect = |byte| u8::from(may_begin_control(byte));
     if text.bytes().fold(0, |any, byte| any | is_suspect(byte)) == 0
         || text.chars().all(|c| c < '\x7f' || is_harmless(c))
     {
@@ -117,6 +116,17 @@ pub(crate) fn string(text: &str, out: &mut Vec<u8>) {
             out.extend_from_slice(format!("\\u{:04x}", u32::from(character)).as_bytes());
         }
     }
+}
+
+/// Each control character that JSON allows and [`string`] escapes begins with one of these bytes.
+const fn may_begin_control(byte: u8) -> bool {
+    matches!(byte, 0x7f | 0xc2 | 0xd8 | 0xe2)
+}
+
+/// Whether [`string`] copies this byte of UTF-8 wherever it stands.
+#[cfg(feature = "broker")]
+pub(crate) const fn is_verbatim(byte: u8) -> bool {
+    !(matches!(byte, ..b' ' | b'"' | b'\\') || may_begin_control(byte))
 }
 
 /// The names are this program's own, and need no escape.
