@@ -277,9 +277,15 @@ impl Search {
                     self.unjudged.get_or_insert_with(example);
                 }
                 if result.is_match {
-                    let caller = &mut context.caller;
-                    let json = encode(query, partition, &stored, &view, &highlights, caller)?;
+                    let (caller, json) = (&mut context.caller, &mut self.scratch);
+                    encode(query, partition, &stored, &view, &highlights, caller, json)?;
                     self.match_bytes += json.len();
+                    // A large record is not held twice.
+                    let json = if json.len() > MATCH_BYTES_MAX {
+                        std::mem::take(json)
+                    } else {
+                        json.clone()
+                    };
                     scan.matches.push_back(Match {
                         position,
                         json,
@@ -393,7 +399,7 @@ impl Search {
     }
 }
 
-/// The JSON of a matching record.
+/// Replaces the content of `out` with the JSON of a matching record.
 fn encode(
     query: &Query,
     partition: u32,
@@ -401,7 +407,8 @@ fn encode(
     view: &View<'_>,
     highlights: &[Highlight<'_>],
     caller: &mut Caller<'_>,
-) -> Result<Vec<u8>, Fault> {
+    out: &mut Vec<u8>,
+) -> Result<(), Fault> {
     let transaction = if caller.isolation() == Isolation::Uncommitted {
         caller
             .record_state(target(&query.topic, partition), stored.offset)?
@@ -409,8 +416,8 @@ fn encode(
     } else {
         None
     };
-    let mut out = Vec::new();
-    json::object(&mut out, |object| {
+    out.clear();
+    json::object(out, |object| {
         if query.wants_cells {
             let row = Row::new(view);
             object.value("cells", |out| row.write_cells(out));
@@ -434,5 +441,5 @@ fn encode(
         }
     });
     work::charge(out.len() * WORK_PER_BYTE);
-    Ok(out)
+    Ok(())
 }
