@@ -10,7 +10,7 @@ use memchr::{memchr, memchr_iter};
 use crate::util::ordered::SharedSort;
 use crate::util::work;
 
-use super::characters::{fold_case, unescape};
+use super::characters::{code_unit, fold_case, unescape};
 
 /// Only the longest words of each kind are checked.
 const WORDS_MAX: usize = 3;
@@ -61,13 +61,14 @@ impl Prefilter {
         scratch.clear();
         let mut rest = bytes;
         loop {
-            // Escapes often follow each other.
-            if !matches!(rest, [b'\\', ..]) {
+            rest = blur_two_byte_escapes(rest, scratch);
+            work::charge(work::ITEM / 4);
+            if !matches!(rest, [] | [b'\\', ..]) {
                 let (plain, tail) = rest.split_at(memchr(b'\\', rest).unwrap_or(rest.len()));
                 scratch.extend(plain.iter().map(|byte| blur(*byte)));
                 rest = tail;
+                continue;
             }
-            work::charge(work::ITEM / 4);
             let (character, length) = match rest {
                 [] => return has_all(&self.other_words, scratch),
                 // JSON inside a string has its escapes escaped again.
@@ -81,6 +82,30 @@ impl Prefilter {
             rest = rest.get(length..).unwrap_or_default();
         }
     }
+}
+
+/// Blurs the escapes of two-byte characters at the start, and single bytes between them. That is
+/// nearly all of an escaped Cyrillic or Greek text. Returns the rest.
+fn blur_two_byte_escapes<'b>(bytes: &'b [u8], out: &mut Vec<u8>) -> &'b [u8] {
+    let mut rest = bytes;
+    loop {
+        let character = code_unit(rest).and_then(|unit| char::from_u32(unit.into()));
+        rest = match (character, rest) {
+            (Some(character @ '\u{80}'..'\u{800}'), [_, _, _, _, _, _, tail @ ..]) => {
+                let mut utf8 = [0; 2];
+                character.encode_utf8(&mut utf8);
+                out.extend_from_slice(&utf8.map(blur));
+                tail
+            }
+            (_, [byte, tail @ ..]) if *byte != b'\\' && tail.starts_with(b"\\") => {
+                out.push(blur(*byte));
+                tail
+            }
+            _ => break,
+        };
+    }
+    work::charge((bytes.len() - rest.len()) / 2);
+    rest
 }
 
 fn longest(mut words: Vec<Vec<u8>>) -> Vec<Finder<'static>> {
