@@ -11,6 +11,9 @@ use serde::Serialize;
 use super::limits::{self, Error, refuse};
 use crate::util::ordered::CollectTree;
 
+/// The most memory that a reused string or array keeps beyond its content.
+const SPARE_BYTES_MAX: usize = 1024;
+
 /// A value that borrows its text where it can.
 #[derive(Debug, Clone)]
 pub(super) enum Node<'a> {
@@ -106,6 +109,33 @@ impl<'a> Node<'a> {
                     .map(|(name, _, value)| (String::from(&**name), value.to_value()));
                 serde_json::Value::Object(pairs.collect_tree())
             }
+        }
+    }
+
+    /// As [`Self::to_value`], but reuses the memory of an earlier value where the shapes agree.
+    pub(super) fn overwrite(&self, value: &mut serde_json::Value) {
+        use serde_json::Value;
+        match (self, value) {
+            (Self::String(text), Value::String(old)) => {
+                old.clear();
+                old.push_str(text);
+                old.shrink_to(SPARE_BYTES_MAX);
+            }
+            (Self::Array(items), Value::Array(old)) => {
+                old.resize(items.len(), Value::Null);
+                old.shrink_to(SPARE_BYTES_MAX / size_of::<Value>());
+                for (item, old) in items.iter().zip(old) {
+                    item.overwrite(old);
+                }
+            }
+            (Self::Object(members), Value::Object(old))
+                if members.iter().map(|it| &it.0).eq(old.keys()) =>
+            {
+                for ((_, _, member), old) in members.iter().zip(old.values_mut()) {
+                    member.overwrite(old);
+                }
+            }
+            (_, value) => *value = self.to_value(),
         }
     }
 
@@ -250,6 +280,28 @@ fn split_plain(text: &str) -> (&str, &str) {
     let is_plain = |byte: &&u8| !matches!(byte, ..b' ' | b'"' | b'\\');
     let in_tail = || 8 * words.len() + tail.iter().take_while(is_plain).count();
     text.split_at(in_words.unwrap_or_else(in_tail))
+}
+
+/// Splits after a valid number that has no exponent and is too short to overflow a double. Most
+/// numbers are like that, and need not be converted to be checked.
+fn split_simple_number(text: &str) -> Option<(&str, &str)> {
+    fn skip_digits(bytes: &[u8]) -> Option<&[u8]> {
+        let count = bytes.iter().take_while(|it| it.is_ascii_digit()).count();
+        bytes.get(count..).filter(|_| (1..300).contains(&count))
+    }
+    let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    let mut rest = unsigned
+        .strip_prefix(b"0")
+        .or_else(|| skip_digits(unsigned))?;
+    if let [b'.', fraction @ ..] = rest {
+        rest = skip_digits(fraction)?;
+    }
+    let continues = rest.first().is_some_and(|byte| is_in_number(*byte));
+    (!continues).then(|| text.split_at(text.len() - rest.len()))
+}
+
+fn is_in_number(byte: u8) -> bool {
+    matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E')
 }
 
 /// Escapes as Java does, since the guid depends on it.
@@ -518,8 +570,13 @@ impl<'a> Parser<'a> {
     }
 
     fn number(&mut self) -> Result<Cow<'a, str>, Error> {
-        let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E');
-        let length = self.rest.bytes().take_while(is_part).count();
+        if self.dialect != Dialect::Java
+            && let Some((text, rest)) = split_simple_number(self.rest)
+        {
+            self.rest = rest;
+            return Ok(text.into());
+        }
+        let length = self.rest.bytes().take_while(|it| is_in_number(*it)).count();
         let (text, rest) = self.rest.split_at(length);
         let Ok(value) = serde_json::from_str::<f64>(text) else {
             return self.expected("a value");
@@ -537,5 +594,58 @@ impl<'a> Parser<'a> {
         Ok(text
             .replace('E', if text.contains('.') { "E" } else { ".0E" })
             .into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fastrand::Rng;
+
+    use super::Document;
+    use crate::long::seed;
+
+    fn random_json(random: &mut Rng, depth: usize) -> String {
+        let kind = random.usize(depth..6);
+        if kind > 3 {
+            let scalars = ["1", "-2.5", "null", "true", r#""""#, r#""a""#, r#""b\nc""#];
+            return random.choice(scalars).unwrap_or_default().to_owned();
+        }
+        let mut names = vec!["a", "b", "é"];
+        names.retain(|_| random.u8(0..6) > 0);
+        random.shuffle(&mut names);
+        let item = |name| match (kind, random_json(random, depth + 1)) {
+            (3, value) => value,
+            (_, value) => format!("\"{name}\":{value}"),
+        };
+        let items: Vec<_> = names.into_iter().map(item).collect();
+        let (open, close) = if kind == 3 { ('[', ']') } else { ('{', '}') };
+        format!("{open}{}{close}", items.join(","))
+    }
+
+    #[test]
+    fn a_number_is_accepted_if_the_library_reads_it() {
+        let mut random = Rng::with_seed(seed());
+        let long = "9".repeat(160);
+        let pieces = ["0", "0", "1", "75", "-", ".", ".", "e", "E", "+", &long];
+        for _ in 0..10_000 {
+            let count = random.usize(1..6);
+            let text: String = (0..count).filter_map(|_| random.choice(pieces)).collect();
+            let expected = serde_json::from_str::<f64>(&text).map(|_| text.clone());
+            let found = Document::parse(&text).map(|it| it.root.to_string());
+            assert_eq!(found.ok(), expected.ok(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_overwritten_value_keeps_nothing_of_the_earlier_ones() {
+        let mut random = Rng::with_seed(seed());
+        let mut value = serde_json::Value::Null;
+        for _ in 0..2000 {
+            let depth = random.usize(1..4);
+            let json = random_json(&mut random, depth);
+            let document = Document::parse(&json).expect("it is JSON");
+            document.root.overwrite(&mut value);
+            assert_eq!(value, document.root.to_value(), "{json}");
+        }
     }
 }

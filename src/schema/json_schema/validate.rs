@@ -1,5 +1,6 @@
 //! Checks a value against a JSON Schema, with the library `jsonschema`.
 
+use std::cell::RefCell;
 use std::fmt;
 
 use jsonschema::error::ValidationErrorKind as Kind;
@@ -19,6 +20,8 @@ pub(crate) struct Validator {
     /// The [`weight`] of the schema.
     weight: Option<usize>,
     compiled: jsonschema::Validator,
+    /// The last value that was checked. The next one usually has its shape, and reuses its memory.
+    last: RefCell<Value>,
 }
 
 impl fmt::Debug for Validator {
@@ -44,6 +47,7 @@ impl Validator {
             weight: root.and_then(|root| weight(&resources, root, 0, &mut 0)),
             resources,
             compiled,
+            last: RefCell::default(),
         })
     }
 
@@ -53,12 +57,17 @@ impl Validator {
 
     /// As [`Self::check`], for JSON that is already parsed.
     pub(crate) fn check_document(&self, document: &Document<'_>) -> Result<(), Error> {
-        let value = document.root.to_value();
+        let mut value = self.last.borrow_mut();
+        document.root.overwrite(&mut value);
         let steps_at_most = self.weight.map(|it| it.saturating_mul(size(&value)));
         if steps_at_most.is_none_or(|steps| steps > STEPS_MAX)
             && let Some(root) = self.resources.first()
         {
             self.count_steps(root, &value, 0, &mut 0)?;
+        }
+        // This is faster, because it tracks no path for a message.
+        if self.compiled.is_valid(&value) {
+            return Ok(());
         }
         let Err(mut violation) = self.compiled.validate(&value) else {
             return Ok(());
@@ -226,12 +235,43 @@ mod tests {
     }
 
     #[test]
+    fn a_series_of_records_gets_the_verdicts_of_the_library() {
+        let mut random = Rng::with_seed(seed());
+        let (mut accepted, mut refused) = (0, 0);
+        for _ in 0..300 {
+            let schema = random_schema(&mut random, 0);
+            let Ok(compiled) = jsonschema::validator_for(&schema) else {
+                continue;
+            };
+            let validator = Validator {
+                resources: Vec::new(),
+                weight: None,
+                compiled,
+                last: Value::Null.into(),
+            };
+            for _ in 0..10 {
+                let value = random_value(&mut random, 1);
+                let is_valid = validator.compiled.validate(&value).is_ok();
+                let verdict = validator.check(&value.to_string());
+                assert_eq!(verdict.is_ok(), is_valid, "{schema} on {value}");
+                *if is_valid {
+                    &mut accepted
+                } else {
+                    &mut refused
+                } += 1;
+            }
+        }
+        assert!(accepted > 100 && refused > 100, "{accepted} {refused}");
+    }
+
+    #[test]
     fn the_weight_of_a_schema_bounds_the_steps_for_any_value() {
         let mut random = Rng::with_seed(seed());
         let mut validator = Validator {
             resources: Vec::new(),
             weight: None,
             compiled: jsonschema::validator_for(&json!(true)).expect("a schema"),
+            last: Value::Null.into(),
         };
         let mut bounded = 0;
         for _ in 0..1000 {
