@@ -3,10 +3,12 @@
 //! The records are read twice: first to find the place of each key's last record, and then to
 //! print those. Keeping them instead would make the memory grow with the size of keys and values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use siphasher::sip128::SipHasher13;
 
 use crate::api::counted;
 use crate::cli::failure::{Stop, failed};
@@ -19,73 +21,100 @@ use super::parts::{Part, Parts};
 /// How long open transactions may hide the newest records of a topic.
 const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
 
-/// 128 bits, so that no two keys share one.
-type KeyHash = [u64; 2];
+/// 128 bits, so that no two keys share one. A `u128` would need more alignment.
+type KeyHash = (u64, u64);
 
 /// The last record of a key in one partition.
 #[derive(Clone, Copy)]
 struct Last {
     offset: i64,
     timestamp: i64,
+    partition: u32,
     is_tombstone: bool,
 }
 
-#[derive(Default)]
 struct Index {
-    hashers: [RandomState; 2],
-    /// For each topic. A key's entries for several partitions are neighbours.
-    topics: BTreeMap<String, BTreeMap<(KeyHash, u32), Last>>,
+    hasher: SipHasher13,
+    topics: BTreeMap<String, Keys>,
     without_key: u64,
+}
+
+/// The last records of a topic's keys.
+#[derive(Default)]
+struct Keys {
+    /// In the partition where each key was seen first.
+    first: HashMap<KeyHash, Last>,
+    /// In any other partition.
+    others: BTreeMap<(KeyHash, u32), Last>,
 }
 
 /// The offset and timestamp of each record to print in a partition, the next one last.
 type Places = Vec<(i64, i64)>;
 
 impl Index {
+    fn new() -> Self {
+        let random = RandomState::new();
+        Self {
+            hasher: SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1)),
+            topics: BTreeMap::new(),
+            without_key: 0,
+        }
+    }
+
     fn add(&mut self, record: &Fetched<'_>) {
         let Some(key) = record.key else {
             self.without_key += 1;
             return;
         };
-        let hash = self.hashers.each_ref().map(|hasher| hasher.hash_one(key));
         let last = Last {
             offset: record.offset,
             timestamp: record.timestamp,
+            partition: record.partition,
             is_tombstone: record.value.is_none(),
         };
         let keys = match self.topics.get_mut(record.topic) {
             Some(keys) => keys,
             None => self.topics.entry(record.topic.to_owned()).or_default(),
         };
-        keys.insert((hash, record.partition), last);
+        keys.insert(self.hasher.hash(key).as_u64(), last);
     }
 }
 
-/// The records to print of one topic, and the number of keys that are in several partitions.
-/// Offsets cannot order the records of such a key, so timestamps do.
-fn places_of(keys: BTreeMap<(KeyHash, u32), Last>) -> (BTreeMap<u32, Places>, u64) {
-    let mut places = BTreeMap::<u32, Places>::new();
-    let mut moved = 0;
-    let mut entries = keys.into_iter().peekable();
-    while let Some(((hash, mut partition), mut last)) = entries.next() {
-        let mut has_moved = false;
-        while let Some(((_, other), rival)) = entries.next_if(|((next, _), _)| *next == hash) {
-            has_moved = true;
-            if rival.timestamp >= last.timestamp {
-                (partition, last) = (other, rival);
+impl Keys {
+    fn insert(&mut self, hash: KeyHash, last: Last) {
+        let first = self.first.entry(hash).or_insert(last);
+        if first.partition == last.partition {
+            *first = last;
+        } else {
+            self.others.insert((hash, last.partition), last);
+        }
+    }
+
+    /// The records to print, and the number of keys that are in several partitions. Offsets cannot
+    /// order the records of such a key, so timestamps do.
+    fn into_places(self) -> (BTreeMap<u32, Places>, u64) {
+        let mut places = BTreeMap::<u32, Places>::new();
+        let mut moved = 0;
+        for (hash, mut last) in self.first {
+            let mut has_moved = false;
+            for (_, rival) in self.others.range((hash, 0)..=(hash, u32::MAX)) {
+                has_moved = true;
+                if (rival.timestamp, rival.partition) > (last.timestamp, last.partition) {
+                    last = *rival;
+                }
+            }
+            moved += u64::from(has_moved);
+            if !last.is_tombstone {
+                let place = (last.offset, last.timestamp);
+                places.entry(last.partition).or_default().push(place);
             }
         }
-        moved += u64::from(has_moved);
-        if !last.is_tombstone {
-            let place = (last.offset, last.timestamp);
-            places.entry(partition).or_default().push(place);
+        for places in places.values_mut() {
+            places.sort_unstable();
+            places.reverse();
         }
+        (places, moved)
     }
-    for places in places.values_mut() {
-        places.sort_unstable();
-        places.reverse();
-    }
-    (places, moved)
 }
 
 /// Removes the places up to this record, and returns whether it is at one of them. In a topic that
@@ -109,7 +138,7 @@ impl Reader<'_, '_> {
         }
         let (mut wanted, mut parts, mut missing) = (BTreeMap::new(), Parts::new(), 0);
         for (topic, keys) in index.topics {
-            let (places, moved) = places_of(keys);
+            let (places, moved) = keys.into_places();
             if moved > 0 {
                 self.run.progress.tell(&format!(
                     "topic {topic} has {} in several partitions; there, the newest timestamp decides which value is the last",
@@ -148,7 +177,7 @@ impl Reader<'_, '_> {
 
     /// Finds the last record of each key.
     fn index(&mut self, parts: &Parts) -> Result<Index, Stop> {
-        let mut index = Index::default();
+        let mut index = Index::new();
         self.add_to(&mut index, parts.clone())?;
         // Compaction may have removed an unread record in favour of one after the planned end.
         if self.run.args.to.is_none() {
