@@ -19,9 +19,6 @@ use super::lookahead::{BURST_BYTES_MAX, Lookahead, Read};
 use super::outlet::Outlet;
 use super::pace::Pace;
 
-/// A reader that takes fewer bytes, and leaves the rest in the pipe, has no buffer.
-const BUFFER_BYTES_MIN: u64 = 1024;
-
 /// No further chunk is written while done records have been waiting this long for the broker.
 const ACKNOWLEDGEMENT_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -246,16 +243,11 @@ impl Feed {
         loop {
             // A late check must not look like a pause of the reader.
             let pause = self.checked_at.saturating_duration_since(self.active_at);
-            let was_gone = self.outlet.is_gone;
             if self.outlet.check()? {
                 self.active_at = Instant::now();
             }
             self.note_reads(pause);
             if self.outlet.is_gone {
-                if !was_gone && !self.is_stopped {
-                    self.lookahead.note_close();
-                    self.confirm_passed();
-                }
                 break;
             }
             if self.is_chunk_read() && self.may_begin_chunk() {
@@ -284,12 +276,10 @@ impl Feed {
             return;
         }
         let now = Instant::now();
-        let is_unbuffered = read < self.written && read - self.read < BUFFER_BYTES_MIN;
         let elapsed = self.checked_at.duration_since(self.first_read_at);
         self.lookahead.note_read(Read {
             pause,
             elapsed: self.has_read().then_some(elapsed),
-            is_unbuffered,
             records: self.count_until(read) - self.count_until(self.read),
             passed: self.count_until(self.passed),
         });
@@ -297,10 +287,6 @@ impl Feed {
             self.first_read_at = now;
         }
         (self.passed, self.read) = (self.read, read);
-        // A reader that stops exactly after a record has read each of the earlier ones separately.
-        if is_unbuffered && let Some(start) = self.start_of_record_until(read) {
-            self.passed = self.passed.max(start);
-        }
         self.confirm_passed();
         if self.count_until(self.confirmed) > 0 {
             self.unacknowledged_since.get_or_insert(now);
@@ -314,13 +300,6 @@ impl Feed {
             self.pace.note(count, since_write, since_read);
             self.chunk_read_at = now;
         }
-    }
-
-    /// The start of the record that ends at `position`, if there is one.
-    fn start_of_record_until(&self, position: u64) -> Option<u64> {
-        let mut latest = self.entries.range(..self.count_until(position)).rev();
-        latest.next().filter(|last| last.end == position)?;
-        Some(latest.next()?.end)
     }
 
     /// Counts the passed records as done, except those that the reader may still be processing.
@@ -339,12 +318,10 @@ impl Feed {
         self.confirmed = self.confirmed.max(position.unwrap_or_default());
     }
 
-    /// How many of the latest passed records may belong to a burst. The last one does whatever its
-    /// size, because `xargs` notices a failed job only after it has read the next.
+    /// How many of the latest passed records may belong to a burst.
     fn burst_count(&self, passed: usize) -> usize {
-        let earlier = self.count_until(self.read.saturating_sub(BURST_BYTES_MAX));
-        let count = passed.saturating_sub(earlier).max(1);
-        count.min(self.lookahead.burst())
+        let earlier = self.count_until(self.passed.saturating_sub(BURST_BYTES_MAX));
+        (passed - earlier).min(self.lookahead.burst())
     }
 
     /// A failed acknowledgement is how the caller learns that the next records are no longer its

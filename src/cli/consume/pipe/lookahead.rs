@@ -6,8 +6,8 @@
 //!
 //! - The *depth* is the number of records that the reader passes before its first pause. `xargs`
 //!   stays that far ahead: it reads the next record while it still runs one, or several with `-P`.
-//! - The *burst* is the most records that a reader with a buffer has taken in a moment. A script
-//!   that collects batches does that, and so does `head` in front of a slow command.
+//! - The *burst* is the most records that the reader has taken in a moment, as a script does that
+//!   collects batches, or `head` in front of a slow command.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use super::pace::PAUSE_TARGET;
 const DEPTH_MAX: usize = 16;
 
 /// The most records and bytes that a burst keeps unfinished. The records stay far below a queue's
-/// limit of locks, and the bytes are those of a common read buffer.
+/// limit of locks, and the bytes are what a pipe holds.
 const BURST_RECORDS_MAX: usize = 500;
-pub(super) const BURST_BYTES_MAX: u64 = 8 * 1024;
+pub(super) const BURST_BYTES_MAX: u64 = 64 * 1024;
 
 /// A late write finds even a slow reader waiting, so two reads in a row are no burst.
 const BURST_READS_MIN: u32 = 3;
@@ -34,8 +34,6 @@ pub(super) struct Read {
     pub(super) pause: Duration,
     /// The time since the first read; `None` if this is the first.
     pub(super) elapsed: Option<Duration>,
-    /// Whether it has left output in the pipe that any buffer would have taken.
-    pub(super) is_unbuffered: bool,
     /// The records that end in it.
     pub(super) records: usize,
     /// The unfinished records that were passed before it.
@@ -58,8 +56,6 @@ pub(super) struct Lookahead {
     finished: usize,
     burst: Burst,
     longest_burst: usize,
-    /// Whether the reader takes only what it needs, as a shell's `read` does.
-    is_unbuffered: bool,
 }
 
 impl Lookahead {
@@ -69,9 +65,6 @@ impl Lookahead {
     }
 
     pub(super) fn burst(&self) -> usize {
-        if self.is_unbuffered {
-            return 0;
-        }
         self.longest_burst.min(BURST_RECORDS_MAX)
     }
 
@@ -85,19 +78,10 @@ impl Lookahead {
     }
 
     pub(super) fn note_read(&mut self, read: Read) {
-        self.is_unbuffered |= read.is_unbuffered;
         if let Some(elapsed) = read.elapsed {
             self.estimate_depth(read, elapsed);
         }
         self.estimate_burst(read);
-    }
-
-    /// Notes that the reader has closed the pipe. If it has a buffer and has never paused, it may
-    /// still have been running all that it has passed.
-    pub(super) fn note_close(&mut self) {
-        if self.is_unbuffered {
-            self.depth.get_or_insert(0);
-        }
     }
 
     fn estimate_depth(&mut self, Read { pause, passed, .. }: Read, elapsed: Duration) {
@@ -144,7 +128,6 @@ mod tests {
             lookahead.note_read(Read {
                 pause: Duration::from_micros(pause),
                 elapsed: None,
-                is_unbuffered: false,
                 records: 1,
                 passed: 0,
             });

@@ -113,14 +113,14 @@ fn done_after_burst(entry: Entry, count: u64, buffer_bytes: usize) -> usize {
     }
     let (mut buffer, mut taken, mut done) = (vec![0; buffer_bytes], 0, 0);
     while taken < count * entry.end {
-        // A reader without a buffer is checked only when it has emptied the pipe.
-        let mut is_due = buffer_bytes > 1;
-        while is_due || ioctl_fionread(&reader).unwrap() == 0 {
+        loop {
             feed.active_at = feed.checked_at;
             feed.advance().unwrap();
             done += feed.take_done();
             feed.note_acknowledged();
-            is_due = false;
+            if ioctl_fionread(&reader).unwrap() > 0 {
+                break;
+            }
         }
         taken += reader.read(&mut buffer).unwrap() as u64;
     }
@@ -138,11 +138,11 @@ fn entry(end: u64, is_alone: bool) -> Entry {
 }
 
 #[test]
-fn a_reader_with_a_buffer_finishes_no_record_of_a_burst() {
-    for is_alone in [false, true] {
+fn a_reader_finishes_no_record_of_a_burst() {
+    for (is_alone, buffer_bytes) in [(false, 8192), (true, 8192), (false, 10), (false, 64)] {
         for count in [2, 5, 20, 100] {
-            let done = done_after_burst(entry(10, is_alone), count, 8192);
-            assert_eq!(done, 0, "{is_alone} {count}");
+            let done = done_after_burst(entry(10, is_alone), count, buffer_bytes);
+            assert_eq!(done, 0, "{is_alone} {buffer_bytes} {count}");
         }
     }
 }
@@ -152,15 +152,8 @@ fn a_burst_keeps_a_limited_number_of_records_and_bytes_unfinished() {
     // Each also keeps the record of the last read.
     assert_eq!(done_after_burst(entry(2, true), 502, 8192), 1);
     assert_eq!(done_after_burst(entry(2, true), 501, 8192), 0);
-    assert_eq!(done_after_burst(entry(1024, true), 100, 8192), 92);
-    assert_eq!(done_after_burst(entry(8192, true), 100, 8192), 98);
-}
-
-#[test]
-fn a_reader_without_a_buffer_finishes_all_records_before_its_last() {
-    // On a busy machine, the chunks stay small, and the reader may end with one.
-    let finishes = |count| done_after_burst(entry(10, false), count, 1) as u64 == count - 1;
-    assert!((40..80).any(finishes));
+    assert_eq!(done_after_burst(entry(1024, true), 100, 8192), 35);
+    assert_eq!(done_after_burst(entry(8192, true), 100, 8192), 91);
 }
 
 #[test]
