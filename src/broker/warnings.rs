@@ -61,7 +61,7 @@ impl Broker {
             ("retention_active_segment", logs.active_segment_warning(now)),
             (
                 "retention_queue",
-                self.group_queries().queue_retention_warning(now),
+                self.group_queries().share_retention_warning(now),
             ),
             (
                 "retention_group",

@@ -294,7 +294,7 @@ impl Caller<'_> {
         let all = groups.committed().groups_in(topic, b"").map(|name| &**name);
         // A replay ignores a letter that was written back, because it lacks the broker's headers.
         let others = all
-            .filter(|name| groups.configs().replayed_queue(name).is_none())
+            .filter(|name| groups.configs().replayed_share_group(name).is_none())
             .filter(|name| !self.general().group_queries().is_dormant(name, topic))
             .chain(queues.iter().map(|name| name.as_bytes()))
             .filter(|name| *name != queue.as_bytes());

@@ -230,7 +230,7 @@ impl<'a> Examiner<'a> {
             has_assignment: subscribed.is_some()
                 && (summary.kind, summary.state) == (GroupKind::Classic, GroupState::Stable),
             heartbeats_show_progress: summary.assignor == KAFKAJS_ASSIGNOR,
-            replays: self.groups.configs().replayed_queue(group),
+            replays: self.groups.configs().replayed_share_group(group),
             started: self.store.started().mono,
             max_wait: self.groups.configs().max_record_wait(group),
             stored_pause: self.groups.committed().job_pause(group),

@@ -39,8 +39,8 @@ impl Coordinator<'_> {
         self.groups
             .check_kind(consume.group, GroupKind::Line)
             .map_err(|message| {
-                let is_queue = self.groups.as_share(consume.group).is_some();
-                invalid_request(message).with_cause(is_queue.then_some(ErrorCause::Queue))
+                let is_share = self.groups.as_share(consume.group).is_some();
+                invalid_request(message).with_cause(is_share.then_some(ErrorCause::Queue))
             })?;
         let topic = self.store.readable_topic(consume.topic)?;
         self.groups.set_time(now.wall_ms);

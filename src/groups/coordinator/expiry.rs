@@ -65,8 +65,8 @@ impl Coordinator<'_> {
 
     fn expire_group(&mut self, group: &[u8], now: Now) {
         work::charge(work::CALL);
-        if let Ok(queue) = str::from_utf8(group) {
-            self.drop_deleted_jobs(queue);
+        if let Ok(share_group) = str::from_utf8(group) {
+            self.drop_deleted_jobs(share_group);
         }
         let is_expiry_set = self.store.logs().in_force(None).group_expiry_ms().is_some();
         let retention_ms = self.offsets_retention_ms();
@@ -168,7 +168,7 @@ impl Coordinator<'_> {
                 if idle_ms >= retention_ms
                     && !self.transactions.has_staged(group)
                     && !self.groups.committed.has_pending(group)
-                    && self.groups.configs.replayed_queue(group).is_none()
+                    && self.groups.configs.replayed_share_group(group).is_none()
                 {
                     log_expired_offsets(group, self.groups.committed.forget_in(group, &topic));
                 }
@@ -277,7 +277,7 @@ impl Coordinator<'_> {
     /// Before a stop: has the last flush store which groups have members, or had some lately.
     pub(crate) fn note_members(&mut self, now: Now) {
         self.groups.set_time(now.wall_ms);
-        self.groups.note_changed_queues(now.wall_ms);
+        self.groups.note_changed_shares(now.wall_ms);
         let groups: Vec<Box<[u8]>> = self.groups.group_ids(b"").map(Into::into).collect();
         for group in &groups {
             self.note_uses(group, now);

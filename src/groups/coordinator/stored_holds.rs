@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use super::replay::{StoredMembers, StoredOffsets};
-use super::unreplayed::queue_of;
+use super::unreplayed::share_group_of;
 use crate::api::PartitionKey;
 use crate::groups::state::Groups;
 use crate::groups::state::attendance::Ages;
@@ -30,14 +30,14 @@ impl HoldsReader {
         let mut groups = Groups::default();
         groups.committed = self.offsets.committed;
         groups.configs.replace_all(self.offsets.configs);
-        for (((queue, place), stored), key) in self.offsets.shares.0.iter().zip(0..) {
+        for (((share_group, place), stored), key) in self.offsets.shares.0.iter().zip(0..) {
             if let Some((topic, number)) = place.split_once('/')
                 && let Ok(number) = number.parse()
                 && let Some(topic_id) = topic_ids.get(topic).and_then(|id| id.or(stored.topic_id()))
                 && let Some(next) = stored.next_in(topic_id)
             {
                 let partition = SharePartition {
-                    group: Rc::from(queue.as_str()),
+                    group: Rc::from(share_group.as_str()),
                     topic: topic.into(),
                     topic_id,
                     number,
@@ -70,9 +70,9 @@ impl StoredHolds {
         (topic, partition): (&str, u32),
         stored: &StoredRecord<'_>,
     ) -> bool {
-        queue_of(stored).is_some_and(|queue| {
-            self.groups.configs.dead_letter_topic(queue) == Some(topic)
-                && stored.offset >= self.groups.replay_position(queue, topic, partition)
+        share_group_of(stored).is_some_and(|share_group| {
+            self.groups.configs.dead_letter_topic(share_group) == Some(topic)
+                && stored.offset >= self.groups.replay_position(share_group, topic, partition)
         })
     }
 

@@ -28,7 +28,7 @@ const REST: Duration = Duration::from_millis(5);
 const SLICE: usize = work::PHASE / 4;
 
 /// The queue whose dead letter this is.
-pub(super) fn queue_of<'r>(stored: &StoredRecord<'r>) -> Option<&'r str> {
+pub(super) fn share_group_of<'r>(stored: &StoredRecord<'r>) -> Option<&'r str> {
     let prefix = DEAD_LETTER_HEADER_PREFIX.as_bytes();
     let (_, value) = format::headers(stored.record.headers)
         .find(|(name, _)| name.strip_prefix(prefix) == Some(b"group"))?;
@@ -37,10 +37,10 @@ pub(super) fn queue_of<'r>(stored: &StoredRecord<'r>) -> Option<&'r str> {
 
 impl Coordinator<'_> {
     /// Brings the count of one queue up to date, as far as one slice allows.
-    pub(crate) fn count_dead_letters_of(&mut self, queue: &str, now: Now) {
+    pub(crate) fn count_dead_letters_of(&mut self, share_group: &str, now: Now) {
         let budget = Budget::new(SLICE);
-        for id in self.align_letters(queue) {
-            if !self.read_letters(id, Some(queue), budget, now) {
+        for id in self.align_letters(share_group) {
+            if !self.read_letters(id, Some(share_group), budget, now) {
                 self.groups.dead_letters.is_behind = true;
                 self.groups.dead_letters.due = self.groups.dead_letters.due.min(now.mono + REST);
                 return;
@@ -59,18 +59,19 @@ impl Coordinator<'_> {
                     self.groups.shares.losses.expire(now.mono);
                     Pass::Align(String::new())
                 }
-                Pass::Align(first) => self.align_next_queue(&first),
+                Pass::Align(first) => self.align_next_share_group(&first),
                 Pass::Read(first) => {
                     let index = &mut self.groups.dead_letters;
-                    let Some((&id, queues)) = index.partitions.range_mut(first..).next() else {
+                    let Some((&id, share_groups)) = index.partitions.range_mut(first..).next()
+                    else {
                         if !std::mem::take(&mut index.is_behind) {
                             index.due = now.mono + INTERVAL;
                         }
                         return;
                     };
-                    work::charge((4 + queues.len()) * work::ITEM);
-                    queues.retain(|_, letters| std::mem::take(&mut letters.is_used));
-                    if queues.is_empty() {
+                    work::charge((4 + share_groups.len()) * work::ITEM);
+                    share_groups.retain(|_, letters| std::mem::take(&mut letters.is_used));
+                    if share_groups.is_empty() {
                         index.partitions.remove(&id);
                     } else if !self.read_letters(id, None, budget, now) {
                         // A large partition must not keep the others waiting.
@@ -82,22 +83,22 @@ impl Coordinator<'_> {
         }
     }
 
-    fn align_next_queue(&mut self, first: &str) -> Pass {
+    fn align_next_share_group(&mut self, first: &str) -> Pass {
         work::charge(4 * work::ITEM);
         let next = self.groups.configs.groups_from(first).next();
-        let Some(queue) = next.map(str::to_owned) else {
+        let Some(share_group) = next.map(str::to_owned) else {
             return Pass::Read(PartitionId::default());
         };
-        self.align_letters(&queue);
+        self.align_letters(&share_group);
         // The next name there can be.
-        Pass::Align(queue + "\0")
+        Pass::Align(share_group + "\0")
     }
 
     /// Lets a queue's letters begin where its next replay would, and reports those that retention
     /// has deleted. Returns the partitions that have records to read.
-    fn align_letters(&mut self, queue: &str) -> Vec<PartitionId> {
+    fn align_letters(&mut self, share_group: &str) -> Vec<PartitionId> {
         let (mut starts, mut behind, mut deleted) = (Vec::new(), Vec::new(), 0);
-        for source in self.queries().dead_letter_sources(queue) {
+        for source in self.queries().dead_letter_sources(share_group) {
             let log = source.log;
             // A trim is how a user gives up dead letters.
             let by_retention = log
@@ -114,24 +115,24 @@ impl Coordinator<'_> {
             }
         }
         for (id, start, end) in starts {
-            let queues = self.groups.dead_letters.partitions.entry(id).or_default();
-            match queues.get_mut(queue) {
+            let share_groups = self.groups.dead_letters.partitions.entry(id).or_default();
+            match share_groups.get_mut(share_group) {
                 // Otherwise, the log has lost its end.
                 Some(letters) if letters.next_offset() <= end => {
                     letters.start_at(start);
                     letters.is_used = true;
                 }
-                _ => drop(queues.insert(queue.into(), Letters::new(start))),
+                _ => drop(share_groups.insert(share_group.into(), Letters::new(start))),
             }
         }
-        let topic = self.groups.configs.dead_letter_topic(queue);
+        let topic = self.groups.configs.dead_letter_topic(share_group);
         if let Some(topic) = topic.filter(|_| deleted > 0) {
             log::warn!(
                 "group={} topic={topic} retention deleted dead letters that nobody had replayed: count={deleted}",
-                quoted(queue.as_bytes())
+                quoted(share_group.as_bytes())
             );
             let losses = &mut self.groups.shares.losses;
-            losses.note(queue, topic, Loss::DeadLetters, deleted);
+            losses.note(share_group, topic, Loss::DeadLetters, deleted);
         }
         behind
     }
@@ -141,7 +142,7 @@ impl Coordinator<'_> {
     fn read_letters(
         &mut self,
         id: PartitionId,
-        queue: Option<&str>,
+        share_group: Option<&str>,
         budget: Budget,
         now: Now,
     ) -> bool {
@@ -151,13 +152,13 @@ impl Coordinator<'_> {
         let Ok(end) = self.store.readable_log(key).map(Log::last_stable_offset) else {
             return true;
         };
-        let Some(queues) = self.groups.dead_letters.partitions.get_mut(&id) else {
+        let Some(share_groups) = self.groups.dead_letters.partitions.get_mut(&id) else {
             return true;
         };
         loop {
-            let wanted = queues
+            let wanted = share_groups
                 .iter()
-                .filter(|(name, _)| queue.is_none_or(|queue| ***name == *queue));
+                .filter(|(name, _)| share_group.is_none_or(|share_group| ***name == *share_group));
             let start = wanted.map(|(_, letters)| letters.next_offset()).min();
 
             let Some(start) = start.filter(|start| *start < end) else {
@@ -172,16 +173,18 @@ impl Coordinator<'_> {
                 LetterRead::Later => return false,
                 LetterRead::Unreadable => return true,
             };
-            let items = 4 * records.len() + queues.len();
+            let items = 4 * records.len() + share_groups.len();
             work::charge(work::FILE + records.payload_bytes() + items * work::ITEM);
             for stored in records.iter().take_while(|stored| stored.offset < next) {
-                if let Some(letters) = queue_of(&stored).and_then(|name| queues.get_mut(name)) {
+                if let Some(letters) =
+                    share_group_of(&stored).and_then(|name| share_groups.get_mut(name))
+                {
                     // A timestamp in the future would keep the letter new for too long.
                     let timestamp = stored.record.timestamp.min(now.wall_ms);
                     letters.add(start, stored.offset, timestamp);
                 }
             }
-            for letters in queues.values_mut() {
+            for letters in share_groups.values_mut() {
                 letters.end_read(&(start..next));
             }
         }

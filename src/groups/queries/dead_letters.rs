@@ -38,19 +38,19 @@ impl Source<'_> {
 impl<'a> GroupQueries<'a> {
     pub(in crate::groups) fn dead_letter_sources(
         self,
-        queue: &'a str,
+        share_group: &'a str,
     ) -> impl Iterator<Item = Source<'a>> {
         let logs = self.store.logs();
-        let name = self.groups.configs.dead_letter_topic(queue);
+        let name = self.groups.configs.dead_letter_topic(share_group);
         let topic = name.and_then(|name| self.store.topics().named(name.as_bytes()));
         topic.into_iter().flat_map(move |topic| {
-            let group = format!("{queue}{REPLAY_GROUP_SUFFIX}");
+            let group = format!("{share_group}{REPLAY_GROUP_SUFFIX}");
             let partitions = (0..).zip(&topic.partitions);
             partitions.filter_map(move |(number, &key)| {
                 work::charge(4 * work::ITEM);
                 let place = Place::new(group.as_bytes(), &topic.name, number);
                 let commit = self.groups.committed.get(place);
-                let queues = self
+                let share_groups = self
                     .groups
                     .dead_letters
                     .partitions
@@ -60,16 +60,16 @@ impl<'a> GroupQueries<'a> {
                     key,
                     log: logs.log(key)?,
                     position: commit.map_or(0, |commit| commit.offset),
-                    letters: queues.and_then(|queues| queues.get(queue)),
+                    letters: share_groups.and_then(|share_groups| share_groups.get(share_group)),
                 })
             })
         })
     }
 
     /// The unreplayed letters in the queue's current dead-letter topic. It reads nothing.
-    pub(crate) fn dead_letter_count(self, queue: &str) -> DeadLetterCount {
+    pub(crate) fn dead_letter_count(self, share_group: &str) -> DeadLetterCount {
         let mut total = DeadLetterCount::default();
-        for source in self.dead_letter_sources(queue) {
+        for source in self.dead_letter_sources(share_group) {
             total.is_incomplete |= source.is_behind() || source.log.is_offline();
             if let Some(letters) = source.letters {
                 let newest = letters.newest_from(source.start()).last();
@@ -81,9 +81,9 @@ impl<'a> GroupQueries<'a> {
     }
 
     /// The newest of those letters, the newest first.
-    pub(crate) fn newest_dead_letters(self, queue: &str) -> Vec<LetterPlace> {
+    pub(crate) fn newest_dead_letters(self, share_group: &str) -> Vec<LetterPlace> {
         let mut places = Vec::new();
-        for source in self.dead_letter_sources(queue) {
+        for source in self.dead_letter_sources(share_group) {
             let letters = source.letters.into_iter();
             let newest = letters.flat_map(|it| it.newest_from(source.start()));
             places.extend(newest.map(|letter| LetterPlace {

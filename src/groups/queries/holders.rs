@@ -80,9 +80,14 @@ impl<'a> GroupQueries<'a> {
     }
 
     /// When the first of a queue's kept jobs in a partition stops holding its record.
-    pub(crate) fn kept_hold_end_ms(self, queue: &str, topic: &str, number: u32) -> Option<i64> {
+    pub(crate) fn kept_hold_end_ms(
+        self,
+        share_group: &str,
+        topic: &str,
+        number: u32,
+    ) -> Option<i64> {
         let shares = &self.groups.shares;
-        let id = *shares.in_topic(queue, topic).get(&number)?;
+        let id = *shares.in_topic(share_group, topic).get(&number)?;
         let log = self.store.logs().log(id.key)?;
         let (_, failure) = shares.kept(id, log.log_start_offset()..i64::MAX).next()?;
         let is_held = log.config().has_built_in_retention;
@@ -90,8 +95,8 @@ impl<'a> GroupQueries<'a> {
     }
 
     /// The same for its dead letters.
-    pub(crate) fn dead_letter_hold_end_ms(self, queue: &str) -> Option<i64> {
-        let sources = self.dead_letter_sources(queue);
+    pub(crate) fn dead_letter_hold_end_ms(self, share_group: &str) -> Option<i64> {
+        let sources = self.dead_letter_sources(share_group);
         let built_in = sources.filter(|it| it.log.config().has_built_in_retention);
         let arrivals = built_in.filter_map(|source| {
             let first = source.letters?.first_from(source.start());
@@ -141,14 +146,14 @@ impl<'a> GroupQueries<'a> {
     }
 
     /// Whether the built-in retention will go on waiting for a group, or for this queue in a topic.
-    pub(crate) fn may_hold(self, log: &Log, queue: Option<(&str, &str)>) -> bool {
-        let is_in_use = |(queue, topic): (&str, &str)| {
+    pub(crate) fn may_hold(self, log: &Log, share_group: Option<(&str, &str)>) -> bool {
+        let is_in_use = |(share_group, topic): (&str, &str)| {
             self.with_ages(|ages| {
-                let idle_ms = self.groups.idle_ms(queue.as_bytes(), topic, ages);
+                let idle_ms = self.groups.idle_ms(share_group.as_bytes(), topic, ages);
                 idle_ms < ages.reader_hold_ms() / 100 * NEARLY_PERCENT
             })
         };
-        !self.store.retention().ends_holds(log.bytes()) && queue.is_none_or(is_in_use)
+        !self.store.retention().ends_holds(log.bytes()) && share_group.is_none_or(is_in_use)
     }
 
     /// Those that need expired records, the furthest behind first.

@@ -5,7 +5,7 @@ pub(super) mod holders;
 pub(super) mod idle_groups;
 pub(super) mod lag;
 mod loading;
-mod queue_retention;
+mod share_retention;
 pub(super) mod unfinished;
 
 use super::state::Groups;

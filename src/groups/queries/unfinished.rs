@@ -25,10 +25,12 @@ impl GroupQueries<'_> {
         ranges: &[(u32, Range<i64>)],
     ) -> Option<Unfinished> {
         let configs = &self.groups.configs;
-        let queue = str::from_utf8(group).ok();
-        let failing = queue.filter(|queue| configs.dead_letter_topic(queue) == Some(topic));
+        let share_group = str::from_utf8(group).ok();
+        let failing =
+            share_group.filter(|share_group| configs.dead_letter_topic(share_group) == Some(topic));
         // The position of a replay counts as its queue's dead letters.
-        let reads = self.has_group_in(group, topic) && configs.replayed_queue(group).is_none();
+        let reads =
+            self.has_group_in(group, topic) && configs.replayed_share_group(group).is_none();
         if !reads && failing.is_none() {
             return None;
         }
@@ -37,7 +39,8 @@ impl GroupQueries<'_> {
             work::charge(4 * work::ITEM);
             total.records += self.unread(group, topic, *partition, offsets);
             let shares = &self.groups.shares;
-            if let Some(&id) = queue.and_then(|it| shares.in_topic(it, topic).get(partition)) {
+            if let Some(&id) = share_group.and_then(|it| shares.in_topic(it, topic).get(partition))
+            {
                 for (jobs, _) in shares.kept(id, offsets.clone()) {
                     work::charge(work::ITEM);
                     total.kept_jobs += jobs.end.abs_diff(jobs.start);
@@ -67,7 +70,7 @@ impl GroupQueries<'_> {
         let position = progress.and_then(|it| it.committed).unwrap_or(0);
         let unread = u64::try_from(offsets.end - position.max(offsets.start)).unwrap_or(0);
         // A queue may have finished jobs after its first unfinished one.
-        let queue = self.share_progress(group, topic, partition);
-        queue.map_or(unread, |it| unread.min(it.lag()))
+        let share_group = self.share_progress(group, topic, partition);
+        share_group.map_or(unread, |it| unread.min(it.lag()))
     }
 }

@@ -139,11 +139,11 @@ impl Groups {
         topic: &str,
         ages: Ages<'_>,
     ) -> Attendance {
-        let is_queue =
-            || self.as_share(group).is_some() || self.configs.replayed_queue(group).is_some();
+        let is_share =
+            || self.as_share(group).is_some() || self.configs.replayed_share_group(group).is_some();
         match self.claim(group, topic, ages) {
             Some(claim) if !claim.is_absent => Attendance::Present,
-            None if !is_queue() => Attendance::Dormant,
+            None if !is_share() => Attendance::Dormant,
             _ => Attendance::Absent,
         }
     }
@@ -157,8 +157,8 @@ impl Groups {
         }
     }
 
-    fn has_workers(&self, queue: &[u8]) -> bool {
-        let view = self.share_view(queue);
+    fn has_workers(&self, share_group: &[u8]) -> bool {
+        let view = self.share_view(share_group);
         view.is_some_and(|view| view.summary().members > 0)
     }
 
@@ -169,8 +169,11 @@ impl Groups {
             return topics;
         };
         work::charge(view.summary().members * 4 * work::ITEM);
-        if let Some(queue) = self.as_share(group) {
-            let kafka = self.heartbeat.view(queue).and_then(|it| it.subscribed());
+        if let Some(share_group) = self.as_share(group) {
+            let kafka = self
+                .heartbeat
+                .view(share_group)
+                .and_then(|it| it.subscribed());
             topics.extend(kafka.into_iter().flatten().map(Rc::from));
             let partitions = view.members().into_iter().flat_map(|it| it.partitions);
             topics.extend(partitions.map(|(topic, _)| topic));
@@ -191,12 +194,12 @@ impl Groups {
         exists: &dyn Fn(&str) -> bool,
         wall_ms: i64,
     ) {
-        let queue = self.as_share(group);
-        if queue.is_none() && self.is_unknown(group) {
+        let share_group = self.as_share(group);
+        if share_group.is_none() && self.is_unknown(group) {
             return;
         }
         let new = Use {
-            subscribed: queue.is_none(),
+            subscribed: share_group.is_none(),
             ..Use::at(wall_ms)
         };
         for topic in self.member_topics(group) {
@@ -235,11 +238,11 @@ impl Groups {
     }
 
     /// Notes the resets and replays of queues, which have no clock at hand.
-    pub(in crate::groups) fn note_changed_queues(&mut self, wall_ms: i64) {
+    pub(in crate::groups) fn note_changed_shares(&mut self, wall_ms: i64) {
         for id in std::mem::take(&mut self.shares.used) {
             if let Some(partition) = self.shares.get(id) {
-                let (queue, topic) = (partition.group.as_bytes(), &partition.topic);
-                self.uses.note(queue, topic, Use::at(wall_ms));
+                let (share_group, topic) = (partition.group.as_bytes(), &partition.topic);
+                self.uses.note(share_group, topic, Use::at(wall_ms));
             }
         }
     }
@@ -254,11 +257,12 @@ impl Groups {
     /// records. Releases up to 0.13.0 stored only those, and only for whole groups.
     pub(in crate::groups) fn complete_uses(&mut self, times: &RecordTimes) {
         self.shares.used.clear();
-        for (queue, &time_ms) in &times.of_jobs {
-            let is_outdated = times.are_uses_outdated(queue.as_bytes(), time_ms);
-            for topic in self.shares.topics(queue) {
-                if is_outdated || self.uses.get(queue.as_bytes(), topic).is_none() {
-                    self.uses.note(queue.as_bytes(), topic, Use::at(time_ms));
+        for (share_group, &time_ms) in &times.of_jobs {
+            let is_outdated = times.are_uses_outdated(share_group.as_bytes(), time_ms);
+            for topic in self.shares.topics(share_group) {
+                if is_outdated || self.uses.get(share_group.as_bytes(), topic).is_none() {
+                    self.uses
+                        .note(share_group.as_bytes(), topic, Use::at(time_ms));
                 }
             }
         }

@@ -112,17 +112,22 @@ impl GroupConfigs {
     }
 
     /// The queues that have this dead-letter topic.
-    pub(super) fn queues_failing_to<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
-        self.overrides.iter().filter_map(move |(queue, overrides)| {
-            (overrides.get(DEAD_LETTER_TOPIC)? == topic).then_some(queue.as_str())
-        })
+    pub(super) fn share_groups_failing_to<'a>(
+        &'a self,
+        topic: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
+        self.overrides
+            .iter()
+            .filter_map(move |(share_group, overrides)| {
+                (overrides.get(DEAD_LETTER_TOPIC)? == topic).then_some(share_group.as_str())
+            })
     }
 
     /// The queue whose replayed dead letters the group remembers. Such a group does not expire, because they can outlast it.
-    pub(crate) fn replayed_queue<'g>(&self, group: &'g [u8]) -> Option<&'g str> {
+    pub(crate) fn replayed_share_group<'g>(&self, group: &'g [u8]) -> Option<&'g str> {
         let name = str::from_utf8(group).ok()?;
-        let queue = name.strip_suffix(REPLAY_GROUP_SUFFIX)?;
-        self.dead_letter_topic(queue).map(|_| queue)
+        let share_group = name.strip_suffix(REPLAY_GROUP_SUFFIX)?;
+        self.dead_letter_topic(share_group).map(|_| share_group)
     }
 
     pub(in crate::groups) fn dead_letter_setter(&self, group: &str) -> Option<Peer<'_>> {

@@ -136,7 +136,7 @@ impl Groups {
     pub(in crate::groups) fn is_needed(&self, group: &[u8]) -> bool {
         self.live_kind(group).is_some()
             || self.committed.has_pending(group)
-            || self.configs.replayed_queue(group).is_some()
+            || self.configs.replayed_share_group(group).is_some()
     }
 
     /// Whether the group has or had Kafka clients as members.

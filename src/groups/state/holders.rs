@@ -87,14 +87,14 @@ impl Groups {
             |name: &&[u8]| !self.committed.has_topic(name, topic) && !self.is_unknown(name);
         for group in with_offsets.chain(self.uses.groups_in(topic).filter(is_yet_to_commit)) {
             // The position of a replay never expires, so it counts only for dead letters.
-            if self.configs.replayed_queue(group).is_none() {
+            if self.configs.replayed_share_group(group).is_none() {
                 let place = Place::new(group, topic, partition);
                 let hold = self.group_hold(place, extent, ages, is_kafka_group);
                 add(group, Need::Unread, hold);
             }
         }
-        for (queue, id) in self.shares.queues_in(topic, partition) {
-            let name = queue.as_bytes();
+        for (share_group, id) in self.shares.share_groups_in(topic, partition) {
+            let name = share_group.as_bytes();
             // A queue starts in an added partition when it next has a worker.
             let start = id.map_or(Some(extent.log_start), |id| self.shares.start(id));
             add(
@@ -109,14 +109,18 @@ impl Groups {
                 add(name, Need::KeptJobs, hold);
             }
         }
-        for queue in self.configs.queues_failing_to(topic) {
-            let position = self.replay_position(queue, topic, partition);
+        for share_group in self.configs.share_groups_failing_to(topic) {
+            let position = self.replay_position(share_group, topic, partition);
             let offset = position.max(extent.recent_start);
             let claim = Claim {
                 is_absent: false,
                 until_ms: ages.hold_end_ms((extent.arrival_ms)(offset)),
             };
-            add(queue.as_bytes(), Need::DeadLetters, Some((offset, claim)));
+            add(
+                share_group.as_bytes(),
+                Need::DeadLetters,
+                Some((offset, claim)),
+            );
         }
         holders
     }
@@ -174,11 +178,11 @@ impl Groups {
     /// The offset from which a queue's dead letters have not been replayed.
     pub(in crate::groups) fn replay_position(
         &self,
-        queue: &str,
+        share_group: &str,
         topic: &str,
         partition: u32,
     ) -> i64 {
-        let group = format!("{queue}{REPLAY_GROUP_SUFFIX}");
+        let group = format!("{share_group}{REPLAY_GROUP_SUFFIX}");
         self.lowest_commit(Place::new(group.as_bytes(), topic, partition))
             .unwrap_or(0)
     }

@@ -77,8 +77,8 @@ impl Groups {
         self.shares.half_closed.remove(&connection);
     }
 
-    pub(crate) fn reset_job_counts(&mut self, queue: &[u8]) {
-        self.shares.reset_job_counts(queue);
+    pub(crate) fn reset_job_counts(&mut self, share_group: &[u8]) {
+        self.shares.reset_job_counts(share_group);
     }
 
     /// Begins a request in a share session. Its last one has no epoch.

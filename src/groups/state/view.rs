@@ -193,14 +193,14 @@ impl Groups {
     }
 
     pub(crate) fn group_count(&self) -> usize {
-        let queues = self
+        let share_groups = self
             .shares
             .ids_from("")
             .filter(|id| self.heartbeat.kind(id).is_none());
         self.len()
             + self
                 .kafka_group_ids()
-                .chain(queues.map(str::as_bytes))
+                .chain(share_groups.map(str::as_bytes))
                 .filter(|id| self.is_unknown(id))
                 .count()
     }

@@ -46,11 +46,11 @@ impl Coordinator<'_> {
 
     /// Drops and reports a queue's kept and offered jobs whose records were deleted. No worker
     /// passes a kept job, so the expiry of groups calls this.
-    pub(in crate::groups) fn drop_deleted_jobs(&mut self, queue: &str) {
+    pub(in crate::groups) fn drop_deleted_jobs(&mut self, share_group: &str) {
         if !self.groups.shares.has_backlog() {
             return;
         }
-        for id in self.groups.shares.ids_of(queue) {
+        for id in self.groups.shares.ids_of(share_group) {
             self.drop_deleted_jobs_of(id);
         }
     }
@@ -67,8 +67,8 @@ impl Coordinator<'_> {
                 && let Some(partition) = self.groups.shares.get(id)
             {
                 // Otherwise a start would take the record of this change for a use of the queue.
-                let queue = partition.group.as_bytes();
-                self.groups.uses.confirm(queue, &partition.topic);
+                let share_group = partition.group.as_bytes();
+                self.groups.uses.confirm(share_group, &partition.topic);
             }
         }
     }

@@ -60,12 +60,12 @@ impl Coordinator<'_> {
     /// Stores a step durably, all or nothing.
     pub(crate) fn store_replay_step(
         &mut self,
-        queue: &str,
+        share_group: &str,
         step: &ReplayStep,
         now: Now,
     ) -> Result<(), RequestError> {
         self.store.logs().check_state_logs()?;
-        let group = format!("{queue}{REPLAY_GROUP_SUFFIX}");
+        let group = format!("{share_group}{REPLAY_GROUP_SUFFIX}");
         let place = Place::new(group.as_bytes(), &step.topic, step.partition);
         if self.transactions.is_staged(place) || self.groups.committed.is_pending(place) {
             return Err(invalid_request(
@@ -80,7 +80,7 @@ impl Coordinator<'_> {
             if !self
                 .groups
                 .shares
-                .in_topic(queue, topic)
+                .in_topic(share_group, topic)
                 .contains_key(partition)
             {
                 let message = format!("the queue no longer reads {topic}/{partition}");
@@ -88,32 +88,32 @@ impl Coordinator<'_> {
             }
         }
         let value = serde_json::to_string(step).unwrap_or_default();
-        self.append_value(&metadata::key(&[TAG, queue]), &value, now)?;
-        self.apply_replay_step(queue, step, now)
+        self.append_value(&metadata::key(&[TAG, share_group]), &value, now)?;
+        self.apply_replay_step(share_group, step, now)
     }
 
     /// Follows the load of the queues and the committed offsets.
     pub(in crate::groups) fn complete_replay_steps(&mut self, steps: &InterruptedSteps, now: Now) {
-        for (queue, step) in &steps.0 {
+        for (share_group, step) in &steps.0 {
             // After a failure the coordinators are suspended, and the next load finds it again.
-            drop(self.apply_replay_step(queue, step, now));
+            drop(self.apply_replay_step(share_group, step, now));
         }
     }
 
     fn apply_replay_step(
         &mut self,
-        queue: &str,
+        share_group: &str,
         step: &ReplayStep,
         now: Now,
     ) -> Result<(), RequestError> {
         let shares = &mut self.groups.shares;
         for (topic, partition, offset) in &step.offers {
-            if let Some(&id) = shares.in_topic(queue, topic).get(partition) {
+            if let Some(&id) = shares.in_topic(share_group, topic).get(partition) {
                 shares.offer(id, *offset);
             }
         }
         let (group, commit) = (
-            format!("{queue}{REPLAY_GROUP_SUFFIX}"),
+            format!("{share_group}{REPLAY_GROUP_SUFFIX}"),
             Commit::at(step.position),
         );
         let place = Place::new(group.as_bytes(), &step.topic, step.partition);
@@ -121,7 +121,7 @@ impl Coordinator<'_> {
         self.groups.committed.set(place, commit, now.wall_ms);
         self.append_pages(now)?;
         self.append_value(&offset_record::key(place), &value, now)?;
-        self.append_tombstone(&metadata::key(&[TAG, queue]), now)?;
+        self.append_tombstone(&metadata::key(&[TAG, share_group]), now)?;
         self.store.sync_state(OFFSETS, StateLog::END, now)
     }
 }
@@ -131,7 +131,7 @@ impl Coordinator<'_> {
     /// They are of one partition, and in the order of their originals.
     pub(crate) fn find_originals(
         &mut self,
-        queue: &str,
+        share_group: &str,
         source: Target<'_>,
         letters: &[&Letter],
         now: Now,
@@ -139,7 +139,7 @@ impl Coordinator<'_> {
         let Some((first, last)) = letters.first().zip(letters.last()) else {
             return Ok(Vec::new());
         };
-        let isolation = self.queries().share_isolation(queue);
+        let isolation = self.queries().share_isolation(share_group);
         let (key, _) = self.store.logs().find_partition(source)?;
         let log = self.store.readable_log(key)?;
         let (start, end) = (first.original_offset, log.read_end(isolation));

@@ -294,7 +294,7 @@ impl Coordinator<'_> {
             return false;
         }
         let now = clock.now();
-        self.groups.note_changed_queues(now.wall_ms);
+        self.groups.note_changed_shares(now.wall_ms);
         self.finish_failed(now);
         drop(self.append_pages(now));
         let budget = Budget::new(work::PHASE / 4);

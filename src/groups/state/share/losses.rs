@@ -34,9 +34,15 @@ type Tallies = BTreeMap<(Rc<str>, Loss), Tally>;
 pub(crate) struct Losses(BTreeMap<Rc<str>, Tallies>);
 
 impl Losses {
-    pub(in crate::groups) fn note(&mut self, queue: &str, topic: &str, loss: Loss, count: u64) {
+    pub(in crate::groups) fn note(
+        &mut self,
+        share_group: &str,
+        topic: &str,
+        loss: Loss,
+        count: u64,
+    ) {
         if count > 0 {
-            let tallies = self.0.entry(queue.into()).or_default();
+            let tallies = self.0.entry(share_group.into()).or_default();
             let tally = tallies.entry((topic.into(), loss)).or_default();
             (tally.count, tally.at) = (tally.count + count, None);
         }
@@ -47,8 +53,11 @@ impl Losses {
     }
 
     /// The topic, kind and size of each loss of a queue.
-    pub(crate) fn of(&self, queue: &str) -> impl Iterator<Item = (&str, Loss, Tally)> + use<'_> {
-        let tallies = self.0.get(queue).into_iter().flatten();
+    pub(crate) fn of(
+        &self,
+        share_group: &str,
+    ) -> impl Iterator<Item = (&str, Loss, Tally)> + use<'_> {
+        let tallies = self.0.get(share_group).into_iter().flatten();
         tallies.map(|((topic, loss), tally)| (&**topic, *loss, *tally))
     }
 

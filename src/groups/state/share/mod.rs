@@ -234,13 +234,13 @@ impl Shares {
 
     /// The queues of a topic, each with its state in a partition. It has none if it has had no
     /// worker since the partition was added.
-    pub(in crate::groups) fn queues_in<'a>(
+    pub(in crate::groups) fn share_groups_in<'a>(
         &'a self,
         topic: &'a str,
         partition: u32,
     ) -> impl Iterator<Item = (&'a str, Option<ShareId>)> {
-        let queues = self.by_topic.get(topic).into_iter().flatten();
-        queues.map(move |name| (&**name, self.in_topic(name, topic).get(&partition).copied()))
+        let share_groups = self.by_topic.get(topic).into_iter().flatten();
+        share_groups.map(move |name| (&**name, self.in_topic(name, topic).get(&partition).copied()))
     }
 
     pub(in crate::groups) fn is_empty(&self) -> bool {

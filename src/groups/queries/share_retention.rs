@@ -15,10 +15,10 @@ struct OldestJob<'a> {
 }
 
 impl<'a> GroupQueries<'a> {
-    pub(crate) fn queue_retention_warning(self, now: Now) -> Option<String> {
+    pub(crate) fn share_retention_warning(self, now: Now) -> Option<String> {
         let mut at_risk = self.oldest_jobs().filter_map(|job| {
-            let queue = (&*job.partition.group, &*job.partition.topic);
-            let is_held = self.may_hold(job.log, Some(queue));
+            let share_group = (&*job.partition.group, &*job.partition.topic);
+            let is_held = self.may_hold(job.log, Some(share_group));
             let limit =
                 job.log
                     .retention()
