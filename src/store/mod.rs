@@ -6,27 +6,28 @@
 //! # Appends
 //!
 //! An append only fills a write buffer, so `Ok` acknowledges nothing. After [`Store::flush_logs`],
-//! and before [`Store::end_turn`], [`Store::verdict`] says which records of its `Run` are stored.
-//! Readers see them only then. A bulk append may wait for a later flush ([`Store::has_deferred`]).
+//! and before [`Store::end_turn`], `verdict(run).refused_records(run)` says how many records at the
+//! end of its `Run` are not stored. Readers see the others only then. A bulk append may wait for a
+//! later flush ([`Store::has_deferred`]).
 //! Pass each result, or the error of its `route`, to [`Store::counted`] once, for STATS.
 //!
 //! In a transaction of the line protocol, the session aborts it after any error or refused record
-//! (`OwnConnection::fail_transaction`). A transactional Produce is acknowledged only if
-//! `Transactions::check_settled` succeeds too.
+//! (`OwnConnection::fail_transaction`). `TXN COMMIT` waits for the verdicts of earlier appends. A
+//! transactional Produce is acknowledged only if `Caller::is_txn_settled` is true too.
 //!
 //! | Operation | Contract |
 //! |---|---|
 //! | `produce(target, batch, options, now, join)` | Validates and appends a Kafka batch to an existing partition. Only for a transactional one, it calls `join`: pass `Transactions::join_batch`. |
 //! | `route(target, payload, now)` | Begins each of the next three, and chooses the partition. Call it through `Broker::route`, which returns the `Route`: on `Routing::NeedsTopic`, it creates the topic, and calls `route_to_new_topic`. |
-//! | `append(route, first, more, keys, now)` | Appends a payload, and the plain records that follow it. An error says how many came before the refused one. |
+//! | `append(route, first, more, keys, now)` | Appends a payload. After a single record, it also takes those of `more` if they must go to the same partition, or `keys` is `Absent`; the caller appends the rest separately. An error says how many came before the refused one. |
 //! | `append_sequenced(target, route, payload, start, now)` | Appends those records of an idempotent producer that are not stored yet. |
-//! | `append_transactional(route, producer, first, more, now, join)` | As `append`, but an error refuses the whole run. Before it appends, it calls `join(store)`, which must call `transactions.add_log(store, id, route.key, now)`, and then `transactions.note_write(id, now)`. |
+//! | `append_transactional(route, producer, first, more, now, join)` | As `append` with `RunKeys::Any`, but an error refuses the whole run. Get `id` and `producer` from `Transactions::of_connection`, before `route`. The topic changes to `record.version=3`; if it has set another, the append is refused. Before it appends, it calls `join(store)`, which must call `transactions.add_log(store, id, route.key, now)`, and then `transactions.note_write(id, now)`. |
 //! | `append_dead_letter(target, payload, now)` | Ignores `max.message.bytes`, and calls `counted` itself. The job is finished only if `sync_dead_letter(run, now)` then returns true. |
 //!
 //! # The end of a transaction
 //!
-//! The coordinator calls these in order, before `flush_logs`. It also has offsets to commit, so
-//! `groups/coordinator/transactions/flush.rs` lists all steps.
+//! The coordinator calls these in order, with `flush_logs` before the last. It also has offsets to
+//! commit, so `groups/coordinator/transactions/flush.rs` lists all steps.
 //!
 //! | Operation | Contract |
 //! |---|---|
