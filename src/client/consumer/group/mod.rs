@@ -322,11 +322,17 @@ impl Member {
         refusal.map_or(Ok(()), |(_, error)| Err(error))
     }
 
-    /// Reads what has arrived, as far as memory allows, and keeps it for the next polls.
+    /// Reads what has arrived, as far as memory allows, and keeps it for the next polls. It may
+    /// replace the connection before all commits are answered.
     #[cfg(feature = "cli")]
     pub(super) fn receive(&mut self) -> Result<(), Error> {
-        let waiting = self.waiting.iter();
-        let held: usize = waiting.map(|(records, _)| records.stored_bytes()).sum();
+        let (count, held) = self.waiting_size();
+        // The next commit that waits would load the rest of the window.
+        let is_window_large =
+            u32::try_from(2 * count).is_ok_and(|it| it < self.options.max_inflight);
+        if held >= READ_AHEAD_BYTES && is_window_large && self.may_shrink_window() {
+            return self.fit_window(count, held);
+        }
         let mut received = self.received();
         let mut lines_left = POLL_RECORDS_MAX;
         while lines_left > 0
@@ -397,20 +403,35 @@ impl Member {
         }
     }
 
+    /// The number of records that wait for a poll, and their bytes.
+    fn waiting_size(&self) -> (usize, usize) {
+        let polls = || self.waiting.iter().map(|(records, _)| records);
+        let bytes = polls().map(Records::stored_bytes).sum();
+        (polls().map(Records::len).sum(), bytes)
+    }
+
+    fn may_shrink_window(&self) -> bool {
+        self.reads_ahead && self.options.max_inflight > GroupOptions::default().max_inflight
+    }
+
     /// Joins again with a smaller window if the records that have arrived are far larger than
     /// their stored size suggested, as compressed ones are. Only uncommitted records come again.
     fn shrink_window(&mut self) -> Result<(), Error> {
-        let least = GroupOptions::default().max_inflight;
         let is_committed = self.given.is_empty() && self.owed.is_empty();
-        if !self.reads_ahead || !is_committed || self.options.max_inflight <= least {
+        if !is_committed || !self.may_shrink_window() {
             return Ok(());
         }
-        let polls = || self.waiting.iter().map(|(records, _)| records);
-        let bytes: usize = polls().map(Records::stored_bytes).sum();
+        let (count, bytes) = self.waiting_size();
         if bytes <= READ_AHEAD_BYTES + READ_AHEAD_BYTES / 2 {
             return Ok(());
         }
-        let fitting = polls().map(Records::len).sum::<usize>() / bytes.div_ceil(READ_AHEAD_BYTES);
+        self.fit_window(count, bytes)
+    }
+
+    /// Joins again with a window that fits into memory, given that `count` records take `bytes`.
+    fn fit_window(&mut self, count: usize, bytes: usize) -> Result<(), Error> {
+        let least = GroupOptions::default().max_inflight;
+        let fitting = count / bytes.div_ceil(READ_AHEAD_BYTES);
         self.options.max_inflight = u32::try_from(fitting).map_or(least, |it| it.max(least));
         self.rejoin()
     }
