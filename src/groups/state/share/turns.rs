@@ -7,7 +7,7 @@
 //! - its high watermark rises, which the store reports ([`Turns::note_growth`]);
 //! - a job becomes available or is offered ([`Shares::note_ready`]).
 //!
-//! A reset or a reload inserts it anew. A partition that only a limit or an open transaction holds
+//! A reset or a reload inserts it again. A partition that only a limit or an open transaction holds
 //! back is not drained, so the end of those needs no report.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
