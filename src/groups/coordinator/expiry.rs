@@ -9,7 +9,7 @@ use std::rc::Rc;
 use super::Coordinator;
 use crate::api::{GroupState, Now, quoted};
 use crate::configs::keys;
-use crate::groups::queries::idle_groups::first_unread;
+use crate::groups::queries::idle_groups::{ENDING_HOLD_MS, first_unread};
 use crate::groups::state::EMPTY_GROUP_RETENTION;
 use crate::groups::state::attendance::{ABSENT_MS, HOLD_MS};
 use crate::groups::state::committed::offset_record::OffsetKey;
@@ -160,6 +160,11 @@ impl Coordinator<'_> {
         for topic in self.used_topics(group) {
             let last = self.groups.uses.get(group, &topic).unwrap_or_default();
             let idle_ms = self.queries().idle_ms(last.time_ms);
+            if ENDING_HOLD_MS.contains(&idle_ms)
+                && self.queries().unread_in_ending_hold(group, &topic).is_some()
+            {
+                self.groups.expiry.note_ending_hold(group, &topic);
+            }
             let is_dormant = idle_ms >= HOLD_MS;
             if is_dormant && !is_expiry_set {
                 let ended = true;

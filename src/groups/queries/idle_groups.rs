@@ -1,14 +1,26 @@
-//! Finds the unread records of idle groups, and warns before a set expiry ends their hold.
+//! Finds the unread records of idle groups, and warns before their hold ends.
+
+use std::ops::Range;
 
 use super::holders::NEARLY_PERCENT;
 use crate::api::{PartitionKey, counted, quoted};
+use crate::auth::shell_command;
 use crate::groups::queries::GroupQueries;
 use crate::groups::state::Groups;
+use crate::groups::state::attendance::{Attendance, HOLD_MS};
 use crate::groups::state::committed::offset_record::Place;
 use crate::storage::Log;
 use crate::store::Logs;
+use crate::util::timestamp::date;
 use crate::util::work;
 use crate::util::work::Budget;
+
+/// The idle times in the last fifth of a hold.
+pub(in crate::groups) const ENDING_HOLD_MS: Range<i64> = HOLD_MS / 100 * NEARLY_PERCENT..HOLD_MS;
+
+fn is_built_in(log: &Log) -> bool {
+    log.config().has_built_in_retention
+}
 
 /// The first wanted partition in which a group has unread records, and their first offset.
 pub(in crate::groups) fn first_unread(
@@ -17,24 +29,80 @@ pub(in crate::groups) fn first_unread(
     group: &[u8],
     is_wanted: impl Fn(PartitionKey) -> bool,
 ) -> Option<(PartitionKey, i64)> {
+    let mut topics = groups.committed.topics(group);
+    topics.find_map(|topic| first_unread_in(groups, logs, group, topic, &is_wanted))
+}
+
+fn first_unread_in(
+    groups: &Groups,
+    logs: &Logs,
+    group: &[u8],
+    topic: &str,
+    is_wanted: impl Fn(PartitionKey) -> bool,
+) -> Option<(PartitionKey, i64)> {
     let is_subscriber = groups.is_kafka_group(group);
-    groups.committed.topics(group).find_map(|name| {
-        (0..)
-            .zip(logs.partition_keys(name))
-            .find_map(|(number, &key)| {
-                work::charge(work::ITEM);
-                let log = logs.log(key)?;
-                let committed = groups.committed.latest(Place::new(group, name, number));
-                let offset = committed.or(is_subscriber.then_some(0))?;
-                let offset = offset.max(log.log_start_offset());
-                // A single offset after a commit is often a transaction marker.
-                let end = log.last_stable_offset() - i64::from(committed.is_some());
-                (offset < end && is_wanted(key)).then_some((key, offset))
-            })
-    })
+    (0..)
+        .zip(logs.partition_keys(topic))
+        .find_map(|(number, &key)| {
+            work::charge(work::ITEM);
+            let log = logs.log(key)?;
+            let committed = groups.committed.latest(Place::new(group, topic, number));
+            let offset = committed.or(is_subscriber.then_some(0))?;
+            let offset = offset.max(log.log_start_offset());
+            // A single offset after a commit is often a transaction marker.
+            let end = log.last_stable_offset() - i64::from(committed.is_some());
+            (offset < end && is_wanted(key)).then_some((key, offset))
+        })
 }
 
 impl GroupQueries<'_> {
+    /// The first unread record of a group that still reads other topics, in the last fifth of its
+    /// hold in this one. The broker cannot tell whether it has moved, or reads this topic rarely.
+    pub(in crate::groups) fn unread_in_ending_hold(
+        self,
+        group: &[u8],
+        topic: &str,
+    ) -> Option<(PartitionKey, i64)> {
+        let (groups, logs) = (self.groups, self.store.logs());
+        let is_ending = self.with_ages(|ages| {
+            ages.expiry_ms.is_none()
+                && ENDING_HOLD_MS.contains(&groups.idle_ms(group, topic, ages))
+                && groups.group_attendance(group, ages) == Attendance::Present
+        });
+        if !is_ending || !groups.committed.has_topic(group, topic) {
+            return None;
+        }
+        let is_held = |key| logs.log(key).is_some_and(is_built_in);
+        first_unread_in(groups, logs, group, topic, is_held)
+    }
+
+    /// Warns of the holds that [`Self::unread_in_ending_hold`] describes.
+    pub(crate) fn ending_hold_warning(
+        self,
+        is_wanted: &dyn Fn(&[u8], &str) -> bool,
+    ) -> Option<String> {
+        let holds = self.groups.expiry.ending_holds();
+        let mut at_risk = holds
+            .filter(|(group, topic)| is_wanted(group, topic))
+            .filter_map(|(group, topic)| Some((group, self.unread_in_ending_hold(group, topic)?)));
+        let (group, (key, offset)) = at_risk.next()?;
+        let others = match at_risk.next() {
+            None => "",
+            Some(_) => "; other topics or groups are affected too",
+        };
+        let (topic, number) = self.store.logs().place(key);
+        let preview = format!("mini-broker groups delete-offsets --topic={topic} --dry-run");
+        Some(format!(
+            "the group \"{}\" reads other topics, but has not used {topic} for four weeks. On {}, \
+             retention stops keeping its unread records, in {topic}/{number} from offset {offset} \
+             on{others}. If the group reads that topic so rarely, set the topic's retention.ms to \
+             -1. If it will never read it again, preview the deletion of its offsets there: `{}`",
+            quoted(group),
+            date(self.hold_end_ms(group, topic)?),
+            shell_command(&preview, group)
+        ))
+    }
+
     /// Warns in the last fifth of the time before a group that holds records expires under a set
     /// `offsets.retention.minutes`. `is_wanted` chooses by group and topic.
     pub(crate) fn expiring_group_warning(
@@ -42,7 +110,6 @@ impl GroupQueries<'_> {
         is_wanted: &dyn Fn(&[u8], &str) -> bool,
     ) -> Option<String> {
         let (groups, logs) = (self.groups, self.store.logs());
-        let is_built_in = |log: &Log| log.config().has_built_in_retention;
         self.with_ages(|ages| {
             let nearly_ms = ages.expiry_ms? / 100 * NEARLY_PERCENT;
             let budget = Budget::new(work::PHASE);

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::Groups;
@@ -13,6 +14,9 @@ const INTERVAL: Duration = Duration::from_mins(1);
 
 /// The expired groups that are remembered.
 const EXPIRED_MAX: usize = 64;
+
+/// The ending holds that a pass notes for the warning.
+const ENDING_HOLDS_MAX: usize = 64;
 
 /// Unused groups give way at this usage of a limit, which is below that of its warning.
 const CROWDED_PERCENT: usize = 75;
@@ -35,6 +39,9 @@ pub(crate) struct ExpiredGroup {
     pub(crate) unread_topic: Option<String>,
 }
 
+/// A group and one of its topics.
+type Hold = (Box<[u8]>, Rc<str>);
+
 /// A pass over all groups, which may take many turns.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryPass {
@@ -47,6 +54,10 @@ pub(crate) struct ExpiryPass {
     pub(in crate::groups) is_evicting: bool,
     /// In this pass and earlier ones, the latest first.
     expired: VecDeque<ExpiredGroup>,
+    /// The holds of unread records that will soon end, as far as this pass has found them.
+    found_holds: Vec<Hold>,
+    /// Those of the last complete pass.
+    ending_holds: Vec<Hold>,
 }
 
 impl ExpiryPass {
@@ -59,6 +70,17 @@ impl ExpiryPass {
 
     pub(crate) fn expired(&self) -> impl Iterator<Item = &ExpiredGroup> {
         self.expired.iter()
+    }
+
+    pub(in crate::groups) fn ending_holds(&self) -> impl Iterator<Item = (&[u8], &str)> {
+        let holds = self.ending_holds.iter();
+        holds.map(|(group, topic)| (&**group, &**topic))
+    }
+
+    pub(in crate::groups) fn note_ending_hold(&mut self, group: &[u8], topic: &Rc<str>) {
+        if self.found_holds.len() < ENDING_HOLDS_MAX {
+            self.found_holds.push((group.into(), Rc::clone(topic)));
+        }
     }
 
     pub(in crate::groups) fn note_expired(&mut self, group: ExpiredGroup) {
@@ -77,6 +99,7 @@ impl Groups {
     pub(in crate::groups) fn end_expiry_pass(&mut self, mono: Duration) {
         self.expiry = ExpiryPass {
             expired: std::mem::take(&mut self.expiry.expired),
+            ending_holds: std::mem::take(&mut self.expiry.found_holds),
             ..ExpiryPass::after(mono)
         };
         self.subscriptions.shrink_to_fit();

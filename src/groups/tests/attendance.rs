@@ -94,6 +94,36 @@ fn a_group_that_has_moved_gives_up_its_old_topic_across_restarts_and_added_parti
 }
 
 #[test]
+fn a_group_that_reads_other_topics_is_warned_in_the_last_week_of_a_hold() {
+    let warned = || {
+        let mut rig = behind(&[]);
+        rig.put("daily", "x");
+        for days in [27, 2] {
+            assert_eq!(rig.warning("retention_group"), None);
+            rig.later(days * DAY);
+            kafka_commit(&mut rig, "g", "daily", 1);
+            rig.later(2 * MINUTE);
+        }
+        let warning = rig.warning("retention_group").unwrap();
+        assert_contains(&warning, "in t/0 from offset 1 on. ");
+        assert_contains(&warning, "delete-offsets --topic=t --dry-run g`");
+        rig
+    };
+
+    let mut rig = warned();
+    visit(&mut rig, &["t"]);
+    assert_eq!(rig.warning("retention_group"), None, "it has come back");
+
+    let mut rig = warned();
+    rig.set_config("t", ("retention.ms", "-1"));
+    assert_eq!(rig.warning("retention_group"), None, "the records stay");
+
+    let mut rig = warned();
+    rig.later(6 * DAY);
+    assert_eq!(rig.warning("retention_group"), None, "the hold has ended");
+}
+
+#[test]
 fn a_short_run_without_a_commit_is_a_use_that_survives_a_kill() {
     let mut rig = behind(&[]);
     rig.later(30 * DAY);
