@@ -33,7 +33,7 @@ pub(crate) struct Origin {
     pub(crate) framing: Option<String>,
     pub(crate) message_indexes: Option<Vec<usize>>,
     pub(crate) has_undecoded_fields: bool,
-    pub(crate) original: Option<Vec<u8>>,
+    pub(crate) sealed: Option<Vec<u8>>,
 }
 
 #[cfg(feature = "schemas")]
@@ -45,7 +45,7 @@ impl Origin {
             framing: self.framing.as_deref().map(Framing::parse).transpose()?,
             indexes: self.message_indexes,
             has_undecoded_fields: self.has_undecoded_fields,
-            original: self.original,
+            sealed: self.sealed,
         })
     }
 }
@@ -128,7 +128,7 @@ struct JsonFields {
     key_type: Option<String>,
     key_framing: Option<String>,
     key_message_indexes: Option<Vec<usize>>,
-    key_original_base64: Option<String>,
+    key_sealed_base64: Option<String>,
     key_error: Option<String>,
     #[serde(default, deserialize_with = "decoded")]
     value_schema_id: SchemaId,
@@ -152,7 +152,7 @@ impl JsonFields {
             framing: self.key_framing.take(),
             message_indexes: self.key_message_indexes.take(),
             has_undecoded_fields: false,
-            original: bytes("key_original", None, self.key_original_base64.take())?,
+            sealed: bytes("key_sealed", None, self.key_sealed_base64.take())?,
         };
         let value = Origin {
             schema_id: self.value_schema_id,
@@ -160,7 +160,7 @@ impl JsonFields {
             framing: self.value_framing.take(),
             message_indexes: self.value_message_indexes.take(),
             has_undecoded_fields: self.value_has_undecoded_fields,
-            original: None,
+            sealed: None,
         };
         Ok([key, value])
     }

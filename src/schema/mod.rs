@@ -19,6 +19,7 @@ mod names;
 mod number;
 mod protobuf;
 mod sample;
+mod sealed;
 mod shape;
 mod subject;
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::json::Document;
+use super::json::{Document, Order};
 use super::wire::{Framed, Framing};
-use super::{Epoch, Error, Parsed, Schema, Target};
+use super::{Epoch, Error, Parsed, Schema, Target, sealed};
 use crate::util::json::Object;
 
 /// How a key or value was stored. The default is for JSON that has never been a record.
@@ -21,8 +21,8 @@ pub(crate) struct Shape {
     /// Whether a value has Protobuf fields that its JSON lacks. Its stored bytes are not kept,
     /// because they would still hold whatever a user removes from that JSON.
     pub(crate) has_undecoded_fields: bool,
-    /// The stored bytes of a key that encoding would change.
-    pub(crate) original: Option<Vec<u8>>,
+    /// The stored bytes of a key that encoding would change, [sealed] with its JSON.
+    pub(crate) sealed: Option<Vec<u8>>,
 }
 
 impl Shape {
@@ -44,8 +44,8 @@ impl Shape {
         if self.has_undecoded_fields {
             object.flag("value_has_undecoded_fields", true);
         }
-        if let Some(bytes) = &self.original {
-            object.text("key_original_base64", &STANDARD.encode(bytes));
+        if let Some(bytes) = &self.sealed {
+            object.text("key_sealed_base64", &STANDARD.encode(bytes));
         }
     }
 }
@@ -69,21 +69,19 @@ impl Schema {
             framing: Some(framed.framing),
             indexes: None,
             has_undecoded_fields: false,
-            original: None,
+            sealed: None,
         };
         let json = self.decode_noting(framed, bytes_max, Some(&mut shape))?;
         // Compaction and partitioners compare the bytes of keys.
         if is_key {
             shape.has_undecoded_fields = false;
-            if !self.reproduces(&json, &shape, framed.bytes) {
-                shape.original = Some(framed.bytes.to_vec());
-            }
+            shape.sealed = self.seal_unless_reproduced(&json, &shape, framed.bytes);
         }
         Ok((json, shape))
     }
 
-    /// Whether encoding the JSON gives the payload of `stored`.
-    fn reproduces(&self, json: &str, shape: &Shape, stored: &[u8]) -> bool {
+    /// `None` if encoding the JSON gives the payload of `stored`, or if no line can load that JSON.
+    fn seal_unless_reproduced(&self, json: &str, shape: &Shape, stored: &[u8]) -> Option<Vec<u8>> {
         let target = Target {
             ids: None,
             framing: None,
@@ -91,12 +89,15 @@ impl Schema {
             is_key: true,
             epoch: Epoch::Unchecked,
         };
-        let mut payload = Vec::with_capacity(stored.len());
-        let encoded = Document::parse(json).and_then(|document| {
-            let root = self.root(shape, &target)?;
-            root.put_payload(&document, &mut payload)
-        });
-        encoded.is_ok() && self.payload_in(stored, shape) == Some(&payload)
+        let document = Document::parse(json).ok()?;
+        let Ok(root) = self.root(shape, &target) else {
+            return sealed::seal(stored, &document.root.print(Order::Sorted));
+        };
+        let payload = root.payload(&document);
+        if payload.is_some() && self.payload_in(stored, shape) == payload.as_deref() {
+            return None;
+        }
+        sealed::seal(stored, &self.canonical_json(&root, &document))
     }
 
     /// The stored bytes of a key or value without their schema id and message indexes.

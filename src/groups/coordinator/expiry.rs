@@ -161,7 +161,10 @@ impl Coordinator<'_> {
             let last = self.groups.uses.get(group, &topic).unwrap_or_default();
             let idle_ms = self.queries().idle_ms(last.time_ms);
             if ENDING_HOLD_MS.contains(&idle_ms)
-                && self.queries().unread_in_ending_hold(group, &topic).is_some()
+                && self
+                    .queries()
+                    .unread_in_ending_hold(group, &topic)
+                    .is_some()
             {
                 self.groups.expiry.note_ending_hold(group, &topic);
             }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use fastrand::Rng;
 use prost_reflect::DynamicMessage;
 
+use super::super::sealed;
 use super::super::wire::{put_long, put_size};
 use super::conversion::random_fields;
 use super::*;
@@ -222,7 +223,7 @@ fn an_unedited_line_of_json_is_the_same_record() {
 }
 
 #[test]
-fn a_line_has_original_bytes_only_where_encoding_would_not_do() {
+fn a_line_has_stored_bytes_only_where_encoding_would_not_do() {
     let schema = payments();
     let line = |payload: &[u8]| {
         line_of(
@@ -230,10 +231,10 @@ fn a_line_has_original_bytes_only_where_encoding_would_not_do() {
             &Framed::without_id(payload).preferring(Some("Paid")),
         )
     };
-    assert!(!line(&[8, 2, 0x28, 1]).contains("original"));
+    assert!(!line(&[8, 2, 0x28, 1]).contains("sealed"));
 
     let unordered = line(&[0x28, 1, 8, 2]);
-    assert!(unordered.contains("key_original"));
+    assert!(unordered.contains("key_sealed"));
     let respelled = unordered.replace(r#""a":1"#, r#""a": "1""#);
     assert_eq!(
         load(&schema, &respelled)[0].as_ref().unwrap().bytes,
@@ -244,6 +245,17 @@ fn a_line_has_original_bytes_only_where_encoding_would_not_do() {
         load(&schema, &edited)[0].as_ref().unwrap().bytes,
         [8, 4, 0x28, 1]
     );
+}
+
+#[test]
+fn a_line_does_not_reveal_a_key_that_is_removed_from_it() {
+    let schema = parse(Language::Json, "{}");
+    let stored = br#"{"user": "anna"}"#;
+    let decoded = schema.decode_with_shape(&Framed::without_id(stored), true, 1 << 20);
+    let bytes = decoded.unwrap().1.sealed.unwrap();
+    assert!(!bytes.windows(4).any(|it| it == b"anna"));
+    assert_eq!(sealed::open(&bytes, r#"{"user":"x"}"#), None);
+    assert_eq!(sealed::open(&bytes, r#"{"user":"anna"}"#).unwrap(), stored);
 }
 
 #[test]
