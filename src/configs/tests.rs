@@ -35,6 +35,30 @@ fn the_table_is_sorted_and_allows_its_defaults() {
 }
 
 #[test]
+fn the_manual_lists_each_setting_with_its_default() {
+    let manual = include_str!("../../docs/reference/configuration.md");
+    let rows: Vec<Vec<&str>> = manual
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix("| `")?.split(" | ").collect()))
+        .collect();
+    for entry in TABLE.iter().filter(|it| it.scope != Scope::TopicOnly) {
+        let names = |row: &&Vec<&str>| row[0].split('`').any(|name| name == entry.name);
+        let row = rows.iter().rfind(names).expect(entry.name);
+        // The other rows are for several settings, or for those without effect.
+        if row.len() == 3 && row[0].strip_suffix('`') == Some(entry.name) {
+            let value = Value::Number(entry.default);
+            let word = row[1].split(' ').next().unwrap().trim_matches(['`', ',']);
+            let expected = match word {
+                "none" => Some(Value::Number(i64::MAX)),
+                "empty" => entry.kind.show(&value).is_empty().then(|| value.clone()),
+                _ => entry.parse(word),
+            };
+            assert_eq!(expected, Some(value), "{}", entry.name);
+        }
+    }
+}
+
+#[test]
 fn each_number_is_taken_at_its_ends_and_refused_beyond_them() {
     for entry in TABLE {
         let Kind::Number { min, max } = entry.kind else {
