@@ -157,7 +157,7 @@ const ERRORS: &[Row] = &[
         .reason("the group id is empty or too long")
         .fix("set group.id"),
     row(Other, &["UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH"])
-        .reason("the client is not a member of the group, or no longer")
+        .reason("the client is not a member of the group, or no longer, as after a restart of the broker")
         .fix("if it was slow or paused, raise max.poll.interval.ms or session.timeout.ms, or lower max.poll.records. If it assigns partitions itself or resets offsets, the group must have no active members"),
     row(Other, &["UNSUPPORTED_ASSIGNOR"])
         .reason("the broker does not have this assignor")
@@ -169,8 +169,8 @@ const ERRORS: &[Row] = &[
         .reason("the metadata of the commit is too large")
         .fix("commit less metadata"),
     row(Other, &["INVALID_RECORD_STATE", "NOT_ACQUIRED"])
-        .reason("the worker no longer holds the record, usually because its lock expired")
-        .fix("acknowledge sooner, renew the lock, or raise the queue's share.record.lock.duration.ms"),
+        .reason("the worker no longer holds the record, usually because its lock expired or the broker restarted")
+        .fix("if its lock expired, acknowledge sooner, renew the lock, or raise the queue's share.record.lock.duration.ms"),
     row(Other, &["PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH"])
         .reason("another producer took the same transactional.id, or the transaction timed out")
         .fix("give each producer its own transactional.id; if the log reports a timeout, raise transaction.timeout.ms"),

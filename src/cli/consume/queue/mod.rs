@@ -737,7 +737,7 @@ impl Worker<'_, '_> {
         if count > 0 {
             let records = counted(count, "record");
             let message = format!(
-                "lost the lock on {records}, which may be delivered again; on a slow link, raise the queue's {LOCK_CONFIG}"
+                "lost the lock on {records}, which may be delivered again; if the broker has not restarted and the link is slow, raise the queue's {LOCK_CONFIG}"
             );
             self.run.progress.tell(&message);
         }
