@@ -71,12 +71,14 @@ impl Examiner<'_> {
         facts: &Facts<'_>,
         evidence: &Evidence,
     ) -> Option<String> {
-        // A single offset is often a transaction marker.
         let mut lagging = facts
             .watched()
-            .filter(|it| it.jobs.is_none() && it.committed.is_some() && evidence.unread(it) > 1);
+            .filter(|it| it.jobs.is_none() && it.committed.is_some() && evidence.unread(it) > 0);
         lagging.find_map(|partition| {
             let (log, offset) = (self.store.logs().log(partition.key)?, partition.next);
+            if evidence.unread(partition) == 1 && log.may_be_marker(offset) {
+                return None;
+            }
             let limit = log.retention().nearly_reached_limit(
                 offset,
                 self.group_queries().may_hold(log, None),

@@ -170,6 +170,9 @@ impl Coordinator<'_> {
             }
             let is_dormant = idle_ms >= HOLD_MS;
             if is_dormant && !is_expiry_set {
+                if !last.ended {
+                    self.report_ended_hold(group, &topic);
+                }
                 let ended = true;
                 self.groups.uses.note(group, &topic, Use { ended, ..last });
                 self.groups.drop_idle_subscription(group, &topic);
@@ -185,6 +188,17 @@ impl Coordinator<'_> {
             if !is_subscriber && !self.groups.has_state_in(group, &topic) {
                 self.groups.uses.remove(group, &topic);
             }
+        }
+    }
+
+    fn report_ended_hold(&self, group: &[u8], topic: &str) {
+        if let Some((key, offset)) = self.queries().first_held(group, topic) {
+            log::info!(
+                "group={} has not used topic={topic} for five weeks; retention no longer waits for \
+                 its unread records, in partition={} from offset {offset} on",
+                quoted(group),
+                self.store.logs().place(key).1
+            );
         }
     }
 

@@ -49,8 +49,9 @@ fn first_unread_in(
             let committed = groups.committed.latest(Place::new(group, topic, number));
             let offset = committed.or(is_subscriber.then_some(0))?;
             let offset = offset.max(log.log_start_offset());
-            // A single offset after a commit is often a transaction marker.
-            let end = log.last_stable_offset() - i64::from(committed.is_some());
+            // A consumer commits the offset of the marker that follows its last record.
+            let is_marker = committed.is_some() && log.may_be_marker(offset);
+            let end = log.last_stable_offset() - i64::from(is_marker);
             (offset < end && is_wanted(key)).then_some((key, offset))
         })
 }
@@ -63,13 +64,23 @@ impl GroupQueries<'_> {
         group: &[u8],
         topic: &str,
     ) -> Option<(PartitionKey, i64)> {
-        let (groups, logs) = (self.groups, self.store.logs());
+        let groups = self.groups;
         let is_ending = self.with_ages(|ages| {
             ages.expiry_ms.is_none()
                 && ENDING_HOLD_MS.contains(&groups.idle_ms(group, topic, ages))
                 && groups.group_attendance(group, ages) == Attendance::Present
         });
-        if !is_ending || !groups.committed.has_topic(group, topic) {
+        is_ending.then(|| self.first_held(group, topic))?
+    }
+
+    /// A group's first unread record in a topic with the built-in retention.
+    pub(in crate::groups) fn first_held(
+        self,
+        group: &[u8],
+        topic: &str,
+    ) -> Option<(PartitionKey, i64)> {
+        let (groups, logs) = (self.groups, self.store.logs());
+        if !groups.committed.has_topic(group, topic) {
             return None;
         }
         let is_held = |key| logs.log(key).is_some_and(is_built_in);
@@ -95,8 +106,8 @@ impl GroupQueries<'_> {
         Some(format!(
             "the group \"{}\" reads other topics, but has not used {topic} for four weeks. On {}, \
              retention stops keeping its unread records, in {topic}/{number} from offset {offset} \
-             on{others}. If the group reads that topic so rarely, set the topic's retention.ms to \
-             -1. If it will never read it again, preview the deletion of its offsets there: `{}`",
+             on{others}. Let it read the topic before then, or set the topic's retention.ms to -1. \
+             If it will never read it again, preview the deletion of its offsets there: `{}`",
             quoted(group),
             date(self.hold_end_ms(group, topic)?),
             shell_command(&preview, group)

@@ -124,6 +124,17 @@ fn a_group_that_reads_other_topics_is_warned_in_the_last_week_of_a_hold() {
 }
 
 #[test]
+fn a_single_unread_record_is_not_taken_for_a_transaction_marker() {
+    let mut rig = behind(&[]);
+    commit_at(&mut rig, "g", 2);
+    rig.put("daily", "x");
+    rig.later(29 * DAY);
+    kafka_commit(&mut rig, "g", "daily", 1);
+    rig.later(2 * MINUTE);
+    assert_contains(&rig.warning("retention_group").unwrap(), "from offset 2 on");
+}
+
+#[test]
 fn a_short_run_without_a_commit_is_a_use_that_survives_a_kill() {
     let mut rig = behind(&[]);
     rig.later(30 * DAY);

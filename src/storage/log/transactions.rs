@@ -40,6 +40,12 @@ impl Log {
         }
     }
 
+    /// Whether this offset may hold a marker. It reads no file.
+    pub(crate) fn may_be_marker(&self, offset: i64) -> bool {
+        let transactions = &self.producers.transactions;
+        transactions.may_overlap(offset, offset.saturating_add(1))
+    }
+
     /// The transactions with written records and no written marker.
     pub(crate) fn open_transactions(&self) -> impl Iterator<Item = OpenTxn> {
         self.producers.transactions.open().values().copied()
