@@ -148,7 +148,7 @@ class Application:
 
     def check_offsets(self, lines: Lines, commits: list[list[str]]) -> None:
         """Each offset that a transaction committed follows one of its records."""
-        offsets = [int(row[-1].split()[0]) for row in commits if f"{self.name}-billing" in row[-2]]
+        offsets = [int(row[-1].split()[0]) for row in commits if row[-2].startswith(f"{self.name}-billing ")]
         assert offsets or self.name == "franz-go", f"{self.name} committed no offsets"
         debits = self.records(lines, "debits")
         assert len(set(offsets)) == len(offsets) and all(offset - 1 in debits for offset in offsets), f"{self.name} committed an offset alone"
