@@ -59,7 +59,14 @@ public record Survivor(String address, String name) {
         var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(name + "-orders"));
         while (true) {
-            consumer.poll(Duration.ofSeconds(1)).forEach(record -> System.out.println("read " + record.value()));
+            try {
+                consumer.poll(Duration.ofSeconds(1)).forEach(record -> System.out.println("read " + record.value()));
+            } catch (IllegalStateException error) {
+                // In 4.4.0, the background thread of a fenced member can drop a partition while poll collects its records.
+                if (!error.getMessage().startsWith("No current assignment for partition")) {
+                    throw error;
+                }
+            }
         }
     }
 
