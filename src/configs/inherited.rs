@@ -429,7 +429,7 @@ fn deletes_more(name: &str, one: i64, other: i64) -> bool {
         RETENTION_MS if other == BUILT_IN => one >= 0,
         RETENTION_MS if one == BUILT_IN => deletes_more(name, keys::RETENTION_MS.0.default, other),
         GROUP_EXPIRY if one == BUILT_IN => other > SAFE_GROUP_MINUTES,
-        GROUP_EXPIRY if other == BUILT_IN => one < keys::OFFSETS_RETENTION_MINUTES.0.default,
+        GROUP_EXPIRY if other == BUILT_IN => one < keys::OFFSETS_RETENTION_MINUTES.default_number(),
         // It is a limit, and the other is none or a higher one. Here, 0 means none.
         TOTAL_BYTES => one > 0 && (other == 0 || one < other),
         // The same, but -1 means none.

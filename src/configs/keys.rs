@@ -69,6 +69,11 @@ pub(crate) const SHARE_SESSION_MS: GroupKey = group_key("share.session.timeout.m
 pub(crate) struct Key(pub(super) &'static Entry);
 
 impl Key {
+    /// The value of a numeric setting that nobody has set.
+    pub(crate) const fn default_number(self) -> i64 {
+        self.0.default
+    }
+
     pub(crate) const fn name(self) -> &'static str {
         self.0.name
     }

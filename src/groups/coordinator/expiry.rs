@@ -153,8 +153,8 @@ impl Coordinator<'_> {
         self.groups.uses.store(group, slack_ms);
     }
 
-    /// Deletes what the group has in topics that it has left: all but its offsets when its hold
-    /// ends, and those much later.
+    /// Deletes what the group has in topics that it has left: all but its offsets when it is
+    /// dormant there, and those much later.
     fn expire_topics(&mut self, group: &[u8], is_expiry_set: bool) {
         let retention_ms = self.offsets_retention_ms();
         for topic in self.used_topics(group) {
@@ -170,11 +170,11 @@ impl Coordinator<'_> {
             }
             let is_dormant = idle_ms >= HOLD_MS;
             if is_dormant && !is_expiry_set {
-                if !last.ended {
-                    self.report_ended_hold(group, &topic);
+                if !last.ended && self.queries().hold_end_ms(group, &topic).is_none() {
+                    self.report_ended_hold(group, &topic, idle_ms);
+                    let ended = true;
+                    self.groups.uses.note(group, &topic, Use { ended, ..last });
                 }
-                let ended = true;
-                self.groups.uses.note(group, &topic, Use { ended, ..last });
                 self.groups.drop_idle_subscription(group, &topic);
                 if idle_ms >= retention_ms
                     && !self.transactions.has_staged(group)
@@ -191,12 +191,13 @@ impl Coordinator<'_> {
         }
     }
 
-    fn report_ended_hold(&self, group: &[u8], topic: &str) {
+    fn report_ended_hold(&self, group: &[u8], topic: &str, idle_ms: i64) {
         if let Some((key, offset)) = self.queries().first_held(group, topic) {
             log::info!(
-                "group={} has not used topic={topic} for five weeks; retention no longer waits for \
+                "group={} has not used topic={topic} for days={}; retention no longer waits for \
                  its unread records, in partition={} from offset {offset} on",
                 quoted(group),
+                idle_ms / (24 * HOUR_MS),
                 self.store.logs().place(key).1
             );
         }

@@ -62,7 +62,7 @@ impl<'a> GroupQueries<'a> {
         self.with_ages(|ages| self.groups.group_attendance(group, ages))
     }
 
-    /// Whether the group keeps only its offsets in the topic, and counts as no reader of it.
+    /// Whether the group has not used the topic for so long that it counts as no reader of it.
     pub(crate) fn is_dormant(self, group: &[u8], topic: &str) -> bool {
         self.attendance(group, topic) == Attendance::Dormant
     }
@@ -73,7 +73,7 @@ impl<'a> GroupQueries<'a> {
             .filter(move |topic| !self.is_dormant(group, topic))
     }
 
-    /// When the built-in retention stops waiting for a reader that does not use the topic again.
+    /// When the built-in retention stops waiting for a reader that does not come back.
     pub(crate) fn hold_end_ms(self, group: &[u8], topic: &str) -> Option<i64> {
         let claim = self.with_ages(|ages| self.groups.claim(group, topic, ages))?;
         Some(claim.until_ms)
@@ -149,8 +149,9 @@ impl<'a> GroupQueries<'a> {
     pub(crate) fn may_hold(self, log: &Log, share_group: Option<(&str, &str)>) -> bool {
         let is_in_use = |(share_group, topic): (&str, &str)| {
             self.with_ages(|ages| {
-                let idle_ms = self.groups.idle_ms(share_group.as_bytes(), topic, ages);
-                idle_ms < ages.reader_hold_ms() / 100 * NEARLY_PERCENT
+                let notice_ms = ages.reader_hold_ms() / 100 * (100 - NEARLY_PERCENT);
+                let claim = self.groups.claim(share_group.as_bytes(), topic, ages);
+                claim.is_some_and(|it| it.until_ms - ages.now_ms > notice_ms)
             })
         };
         !self.store.retention().ends_holds(log.bytes()) && share_group.is_none_or(is_in_use)

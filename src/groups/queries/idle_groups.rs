@@ -57,8 +57,8 @@ fn first_unread_in(
 }
 
 impl GroupQueries<'_> {
-    /// The first unread record of a group that still reads other topics, in the last fifth of its
-    /// hold in this one. The broker cannot tell whether it has moved, or reads this topic rarely.
+    /// The first unread record of a running Kafka group that has dropped the topic, in the last
+    /// fifth of that hold. Until it first returns, a rare reader looks like one that has moved.
     pub(in crate::groups) fn unread_in_ending_hold(
         self,
         group: &[u8],
@@ -67,6 +67,7 @@ impl GroupQueries<'_> {
         let groups = self.groups;
         let is_ending = self.with_ages(|ages| {
             ages.expiry_ms.is_none()
+                && groups.uses.kept_alive_ms(group, topic).is_none()
                 && ENDING_HOLD_MS.contains(&groups.idle_ms(group, topic, ages))
                 && groups.group_attendance(group, ages) == Attendance::Present
         });

@@ -4,7 +4,10 @@
 //! |---|---|---|---|
 //! | up to a week | present | yes | yes |
 //! | up to five weeks | absent | while the disk has room | unless there are too many such groups |
-//! | up to 400 days | dormant | no | the same |
+//! | up to 400 days | dormant | the same, if it still uses other topics | the same |
+//!
+//! A dormant reader may have moved, or may read the topic only rarely, so its records stay. The
+//! exception is a Kafka group that has [dropped](Interest::Dropped) the topic.
 //!
 //! An `offsets.retention.minutes` that is set replaces this table. A reader is then present in all
 //! its topics, until it has used none of them for that long.
@@ -13,9 +16,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use super::Groups;
-use super::uses::Use;
+use super::uses::{Interest, Use};
 use crate::api::GroupKind;
 use crate::api::limits::GROUP_TOPICS;
+use crate::configs::keys;
 use crate::util::work;
 
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -23,8 +27,11 @@ const DAY_MS: i64 = 24 * 3_600_000;
 /// A reader is absent after this time.
 pub(in crate::groups) const ABSENT_MS: i64 = 7 * DAY_MS;
 
-/// Every hold ends after this time, which covers a monthly job.
+/// The holds of a reader that has gone end after this time, which covers a monthly job.
 pub(in crate::groups) const HOLD_MS: i64 = 35 * DAY_MS;
+
+/// A reader that still uses other topics holds one for as long as its offsets stay there.
+const LONG_HOLD_MS: i64 = keys::OFFSETS_RETENTION_MINUTES.default_number() * 60_000;
 
 /// The stored uses of a reader are outdated if it has been active for so much longer. This exceeds
 /// the longest lock, because the end of a job is no use.
@@ -91,7 +98,7 @@ impl RecordTimes {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::groups) struct Claim {
     pub(in crate::groups) is_absent: bool,
-    /// When it ends, unless the reader uses the topic again.
+    /// When it ends, unless the reader comes back.
     pub(in crate::groups) until_ms: i64,
 }
 
@@ -123,7 +130,12 @@ impl Groups {
         ages: Ages<'_>,
     ) -> Option<Claim> {
         let idle_ms = self.idle_ms(group, topic, ages);
-        let left_ms = ages.reader_hold_ms() - idle_ms;
+        let left_ms = match self.uses.kept_alive_ms(group, topic) {
+            Some(latest_ms) if ages.expiry_ms.is_none() => {
+                (HOLD_MS - (ages.idle_ms)(latest_ms)).min(LONG_HOLD_MS - idle_ms)
+            }
+            _ => ages.reader_hold_ms() - idle_ms,
+        };
         // Under a set expiry, a group holds until it is deleted, which a transaction can delay.
         let is_awaiting_expiry = ages.expiry_ms.is_some() && self.as_share(group).is_none();
         (left_ms > 0 || is_awaiting_expiry).then(|| Claim {
@@ -143,8 +155,9 @@ impl Groups {
             || self.as_share(group).is_some() || self.configs.replayed_share_group(group).is_some();
         match self.claim(group, topic, ages) {
             Some(claim) if !claim.is_absent => Attendance::Present,
-            None if !is_share() => Attendance::Dormant,
-            _ => Attendance::Absent,
+            Some(_) if self.idle_ms(group, topic, ages) < HOLD_MS => Attendance::Absent,
+            _ if is_share() => Attendance::Absent,
+            _ => Attendance::Dormant,
         }
     }
 
@@ -198,11 +211,19 @@ impl Groups {
         if share_group.is_none() && self.is_unknown(group) {
             return;
         }
-        let new = Use {
+        let mut new = Use {
             subscribed: share_group.is_none(),
             ..Use::at(wall_ms)
         };
-        for topic in self.member_topics(group) {
+        let topics = self.member_topics(group);
+        // Only Kafka's consumers name all their topics. One that is still joining has named none.
+        if let Some(GroupKind::Classic | GroupKind::Consumer) = self.live_kind(group)
+            && !topics.is_empty()
+        {
+            new.interest = Interest::Stated;
+            self.uses.note_subscription(group, &topics);
+        }
+        for topic in topics {
             work::charge(work::ITEM);
             // Topics without state count against no other limit.
             let has_room =

@@ -4,13 +4,14 @@
 //! topic without one, a start assumes the last use of the whole group, which is never earlier.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
 use super::metadata::{self, Changes, Key};
 use super::topic_index::TopicIndex;
+use crate::util::work;
 
 /// The tag of their records.
 pub(in crate::groups) const TAG: &str = "used";
@@ -23,6 +24,20 @@ pub(in crate::groups) const SLACK_MS: i64 = 100 * 60_000;
 
 /// A reader without members has come back if it commits after such a pause.
 const RETURN_MS: i64 = 12 * 3_600_000;
+
+/// What the subscriptions of a group's Kafka members have shown about a topic.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::groups) enum Interest {
+    /// None has named it.
+    #[default]
+    Unstated,
+    Stated,
+    /// They named it, and now omit it.
+    Dropped,
+    /// They have resumed it, or have gone back from it to a topic that they had dropped.
+    Recurring,
+}
 
 /// A reader's last use of one topic.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +52,8 @@ pub(in crate::groups) struct Use {
     /// before a restore is unknown.
     #[serde(default)]
     pub(in crate::groups) ended: bool,
+    #[serde(default)]
+    pub(in crate::groups) interest: Interest,
 }
 
 impl Use {
@@ -59,7 +76,7 @@ impl Entry {
         let Self { current, stored } = self;
         stored.is_none_or(|stored| {
             current.time_ms.saturating_sub(stored.time_ms) > slack_ms
-                || current.ended != stored.ended
+                || (current.ended, current.interest) != (stored.ended, stored.interest)
                 || (current.subscribed, current.returned) != (stored.subscribed, stored.returned)
         })
     }
@@ -69,6 +86,15 @@ impl Entry {
         changes.put(&[tag, &*name, topic], &self.current);
         self.stored = Some(self.current);
     }
+}
+
+/// The uses of one group or queue.
+#[derive(Debug)]
+struct Reader {
+    /// Never empty.
+    topics: BTreeMap<Rc<str>, Entry>,
+    /// The last use of any topic, including those that it no longer has.
+    latest_ms: i64,
 }
 
 /// The first two words in the keys of a group's records.
@@ -91,8 +117,7 @@ pub(in crate::groups) fn group_of(key: &Key) -> Vec<u8> {
 /// The last uses of all groups and queues.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Uses {
-    /// No group is without topics.
-    groups: BTreeMap<Rc<[u8]>, BTreeMap<Rc<str>, Entry>>,
+    groups: BTreeMap<Rc<[u8]>, Reader>,
     by_topic: TopicIndex<Rc<[u8]>>,
     count: usize,
     /// The records that the next flush writes.
@@ -101,20 +126,27 @@ pub(in crate::groups) struct Uses {
 
 impl Uses {
     pub(in crate::groups) fn get(&self, group: &[u8], topic: &str) -> Option<Use> {
-        Some(self.groups.get(group)?.get(topic)?.current)
+        Some(self.groups.get(group)?.topics.get(topic)?.current)
     }
 
     pub(in crate::groups) fn of_group(
         &self,
         group: &[u8],
     ) -> impl Iterator<Item = (&Rc<str>, Use)> {
-        let topics = self.groups.get(group).into_iter().flatten();
+        let topics = self.groups.get(group).into_iter().flat_map(|it| &it.topics);
         topics.map(|(topic, entry)| (topic, entry.current))
     }
 
     /// The last use of any topic.
     pub(in crate::groups) fn latest_ms(&self, group: &[u8]) -> Option<i64> {
-        self.of_group(group).map(|(_, it)| it.time_ms).max()
+        Some(self.groups.get(group)?.latest_ms)
+    }
+
+    /// The same, if the use of other topics extends the hold in this one.
+    pub(in crate::groups) fn kept_alive_ms(&self, group: &[u8], topic: &str) -> Option<i64> {
+        let reader = self.groups.get(group)?;
+        let last = reader.topics.get(topic)?.current;
+        (!last.ended && last.interest != Interest::Dropped).then_some(reader.latest_ms)
     }
 
     pub(in crate::groups) fn groups(&self) -> impl Iterator<Item = &Rc<[u8]>> {
@@ -140,11 +172,21 @@ impl Uses {
     /// Adds a use. A record that would mislead a start is replaced by the next flush, but the first
     /// one waits for [`Self::store`].
     pub(in crate::groups) fn note(&mut self, group: &[u8], topic: &str, new: Use) {
-        let Some(entry) = self.groups.get_mut(group).and_then(|it| it.get_mut(topic)) else {
+        let Some(reader) = self.groups.get_mut(group) else {
             return self.insert(group, topic, new, None);
         };
+        let Some(entry) = reader.topics.get_mut(topic) else {
+            return self.insert(group, topic, new, None);
+        };
+        reader.latest_ms = reader.latest_ms.max(new.time_ms);
         let current = &mut entry.current;
         current.ended = new.ended;
+        if new.interest == Interest::Stated {
+            current.interest = match current.interest {
+                Interest::Unstated | Interest::Stated => Interest::Stated,
+                Interest::Dropped | Interest::Recurring => Interest::Recurring,
+            };
+        }
         current.subscribed |= new.subscribed;
         current.returned |= new.returned || new.time_ms.saturating_sub(current.time_ms) > RETURN_MS;
         current.time_ms = current.time_ms.max(new.time_ms);
@@ -153,9 +195,47 @@ impl Uses {
         }
     }
 
+    /// Notes the topics that a Kafka group's members omit. Call it before the uses of `subscribed`.
+    pub(in crate::groups) fn note_subscription(
+        &mut self,
+        group: &[u8],
+        subscribed: &BTreeSet<Rc<str>>,
+    ) {
+        let Some(reader) = self.groups.get_mut(group) else {
+            return;
+        };
+        work::charge(reader.topics.len() * work::ITEM);
+        let known = subscribed.iter().filter_map(|it| reader.topics.get(it));
+        let left_ms = known
+            .filter(|it| matches!(it.current.interest, Interest::Dropped | Interest::Recurring))
+            .map(|it| it.current.time_ms)
+            .min();
+        for (topic, entry) in &mut reader.topics {
+            let current = &mut entry.current;
+            if subscribed.contains(topic)
+                || matches!(current.interest, Interest::Unstated | Interest::Recurring)
+            {
+                continue;
+            }
+            current.interest = match left_ms {
+                Some(ms) if ms < current.time_ms => Interest::Recurring,
+                _ => Interest::Dropped,
+            };
+            if entry.stored.is_some() && entry.is_outdated(SLACK_MS) {
+                entry.store(group, topic, &mut self.changes);
+            }
+        }
+    }
+
     /// Moves the uses that lie in the future to this time.
     pub(in crate::groups) fn set_back(&mut self, group: &[u8], now_ms: i64) {
-        for (topic, entry) in self.groups.get_mut(group).into_iter().flatten() {
+        let Some(reader) = self.groups.get_mut(group) else {
+            return;
+        };
+        if reader.latest_ms.saturating_sub(now_ms) > SLACK_MS {
+            reader.latest_ms = now_ms;
+        }
+        for (topic, entry) in &mut reader.topics {
             if entry.current.time_ms.saturating_sub(now_ms) > SLACK_MS {
                 entry.current.time_ms = now_ms;
                 entry.store(group, topic, &mut self.changes);
@@ -165,15 +245,16 @@ impl Uses {
 
     /// A member joins a group that had none.
     pub(in crate::groups) fn note_return(&mut self, group: &[u8]) {
-        let topics = self.groups.get_mut(group).into_iter();
-        for entry in topics.flat_map(BTreeMap::values_mut) {
+        let reader = self.groups.get_mut(group).into_iter();
+        for entry in reader.flat_map(|it| it.topics.values_mut()) {
             entry.current.returned = true;
         }
     }
 
     /// Has the next flush write the group's records that are missing, or off by over `slack_ms`.
     pub(in crate::groups) fn store(&mut self, group: &[u8], slack_ms: i64) {
-        for (topic, entry) in self.groups.get_mut(group).into_iter().flatten() {
+        let reader = self.groups.get_mut(group).into_iter();
+        for (topic, entry) in reader.flat_map(|it| &mut it.topics) {
             if entry.is_outdated(slack_ms) {
                 entry.store(group, topic, &mut self.changes);
             }
@@ -182,7 +263,8 @@ impl Uses {
 
     /// Has the next flush write a record again, even if it has not changed.
     pub(in crate::groups) fn confirm(&mut self, group: &[u8], topic: &str) {
-        if let Some(entry) = self.groups.get_mut(group).and_then(|it| it.get_mut(topic)) {
+        let reader = self.groups.get_mut(group);
+        if let Some(entry) = reader.and_then(|it| it.topics.get_mut(topic)) {
             entry.store(group, topic, &mut self.changes);
         }
     }
@@ -203,8 +285,9 @@ impl Uses {
 
     /// The keys of a group's records, for their tombstones.
     pub(in crate::groups) fn record_keys(&self, group: &str) -> Vec<Vec<u8>> {
-        let entries = self.groups.get(group.as_bytes()).into_iter().flatten();
-        entries
+        let reader = self.groups.get(group.as_bytes()).into_iter();
+        reader
+            .flat_map(|it| &it.topics)
             .filter(|(_, it)| it.stored.is_some())
             .map(|(name, _)| metadata::key(&[TAG, group, name]))
             .collect()
@@ -236,7 +319,7 @@ impl Uses {
 
     /// After a load: a crash may have kept the records of deleted topics.
     pub(in crate::groups) fn retain_topics(&mut self, exists: &dyn Fn(&str) -> bool) {
-        let topics = self.groups.values().flat_map(BTreeMap::keys);
+        let topics = self.groups.values().flat_map(|it| it.topics.keys());
         for topic in topics.filter(|it| !exists(it)).cloned().collect::<Vec<_>>() {
             self.remove_topic(&topic);
         }
@@ -247,13 +330,17 @@ impl Uses {
         let group = known.map_or_else(|| group.into(), |(name, _)| Rc::clone(name));
         let topic: Rc<str> = topic.into();
         self.by_topic.insert(&topic, &group);
-        let topics = self.groups.entry(group).or_default();
-        topics.insert(topic, Entry { current, stored });
+        let reader = self.groups.entry(group).or_insert(Reader {
+            topics: BTreeMap::new(),
+            latest_ms: current.time_ms,
+        });
+        reader.topics.insert(topic, Entry { current, stored });
+        reader.latest_ms = reader.latest_ms.max(current.time_ms);
         self.count += 1;
     }
 
     fn take(&mut self, group: &[u8], topic: &str) -> Option<Entry> {
-        let topics = self.groups.get_mut(group)?;
+        let topics = &mut self.groups.get_mut(group)?.topics;
         let entry = topics.remove(topic)?;
         if topics.is_empty() {
             self.groups.remove(group);

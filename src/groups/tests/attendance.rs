@@ -6,7 +6,7 @@ use crate::api::limits::GROUP_TOPICS;
 use crate::api::{Consume, Heartbeat, PartitionSet};
 use crate::diagnosis::Cause;
 use crate::groups::tests::consume::{CONSUME, commit_at};
-use crate::groups::{Commit, Place};
+use crate::groups::{Commit, GroupQueries, Place};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
@@ -79,7 +79,9 @@ fn a_restore_does_not_revive_a_dormant_group() {
 fn a_group_that_has_moved_gives_up_its_old_topic_across_restarts_and_added_partitions() {
     let mut rig = behind(&[]);
     rig.put("new", "x");
+    visit(&mut rig, &["t"]);
     for week in 1..=58 {
+        visit(&mut rig, &["new"]);
         kafka_commit(&mut rig, "g", "new", 1);
         rig.later(Duration::from_hours(7 * 24 - 2));
         if week == 3 {
@@ -94,14 +96,104 @@ fn a_group_that_has_moved_gives_up_its_old_topic_across_restarts_and_added_parti
 }
 
 #[test]
-fn a_group_that_reads_other_topics_is_warned_in_the_last_week_of_a_hold() {
+fn a_group_that_commits_elsewhere_holds_a_topic_for_400_days_and_counts_as_no_reader_of_it() {
+    let mut rig = behind(&[]);
+    rig.put("often", "x");
+    for month in 1..=14 {
+        kafka_commit(&mut rig, "g", "often", 1);
+        rig.later(29 * DAY);
+        kafka_commit(&mut rig, "g", "often", 1);
+        rig.later(DAY);
+        assert_eq!(rig.warning("retention_group"), None);
+        rig = after_downtime(&rig, 0);
+        assert_eq!(
+            earliest(&mut rig),
+            if month < 14 { 1 } else { 3 },
+            "{month}"
+        );
+        let queries = GroupQueries::new(rig.broker.store(), rig.broker.groups());
+        let is_dormant = queries.is_dormant(b"g", "t");
+        assert!(month == 14 || is_dormant == (month > 1), "{month}");
+    }
+}
+
+#[test]
+fn the_hold_in_a_rarely_read_topic_ends_five_weeks_after_the_last_use_of_any_topic() {
+    let mut rig = behind(&[]);
+    rig.put("often", "x");
+    rig.later(30 * DAY);
+    kafka_commit(&mut rig, "g", "often", 1);
+    rig.later(34 * DAY);
+    assert_eq!(earliest(&mut rig), 1);
+    rig.later(DAY);
+    assert_eq!(earliest(&mut rig), 3);
+
+    rig.put("t", "later");
+    kafka_commit(&mut rig, "g", "often", 1);
+    rig.later(8 * DAY);
+    assert_eq!(earliest(&mut rig), 4, "another topic revives no hold");
+}
+
+#[test]
+fn a_kafka_group_holds_an_omitted_topic_unless_its_members_have_dropped_it_for_good() {
+    let cases: [(&[&[&str]], bool); 8] = [
+        (&[], true),
+        (&[&["often", "t"], &["often"], &["often", "t"]], true),
+        (&[&["often"], &["other"], &["often"], &["t"]], true),
+        (&[&["often"], &["t"]], true),
+        (&[&["often"], &["t"], &["other"]], true),
+        (&[&["t"], &["other"]], false),
+        (&[&["often", "t"]], false),
+        (&[&["t"], &["often"], &["other"]], false),
+    ];
+    for (subscriptions, is_held) in cases {
+        let mut rig = behind(&[]);
+        for topic in ["often", "other"] {
+            rig.put(topic, "x");
+        }
+        for topics in subscriptions {
+            visit(&mut rig, topics);
+            rig.later(HOUR);
+        }
+        for _ in 0..3 {
+            rig = after_downtime(&rig, 0);
+            visit(&mut rig, &["often"]);
+            rig.later(30 * DAY);
+        }
+        assert_eq!(earliest(&mut rig) == 1, is_held, "{subscriptions:?}");
+    }
+}
+
+#[test]
+fn a_member_that_only_asks_for_its_id_drops_no_topic() {
+    let mut rig = behind(&[]);
+    rig.put("new", "x");
+    visit(&mut rig, &["t"]);
+    let mut join = super::members::join("g");
+    join.asks_for_id = true;
+    let now = rig.now();
+    assert!(rig.broker.join_group(ALICE, &join, now).is_some());
+    rig.pass(MINUTE);
+    let now = rig.now();
+    rig.broker.as_coordinator().expire_members(now);
+    visit(&mut rig, &["t"]);
+    for _ in 0..2 {
+        visit(&mut rig, &["new"]);
+        rig.later(20 * DAY);
+    }
+    assert_eq!(earliest(&mut rig), 3, "the group has never returned to t");
+}
+
+#[test]
+fn a_group_that_has_dropped_a_topic_is_warned_in_the_last_week_of_that_hold() {
     let warned = || {
         let mut rig = behind(&[]);
         rig.put("daily", "x");
+        visit(&mut rig, &["t"]);
         for days in [27, 2] {
             assert_eq!(rig.warning("retention_group"), None);
             rig.later(days * DAY);
-            kafka_commit(&mut rig, "g", "daily", 1);
+            visit(&mut rig, &["daily"]);
             rig.later(2 * MINUTE);
         }
         let warning = rig.warning("retention_group").unwrap();
@@ -125,12 +217,9 @@ fn a_group_that_reads_other_topics_is_warned_in_the_last_week_of_a_hold() {
 
 #[test]
 fn a_single_unread_record_is_not_taken_for_a_transaction_marker() {
-    let mut rig = behind(&[]);
+    let mut rig = behind(&[("offsets.retention.minutes", "10d")]);
     commit_at(&mut rig, "g", 2);
-    rig.put("daily", "x");
-    rig.later(29 * DAY);
-    kafka_commit(&mut rig, "g", "daily", 1);
-    rig.later(2 * MINUTE);
+    rig.later(9 * DAY);
     assert_contains(&rig.warning("retention_group").unwrap(), "from offset 2 on");
 }
 
@@ -205,7 +294,6 @@ fn a_topic_without_a_stored_use_counts_from_the_last_use_of_its_group() {
     rig.turn();
     let mut rig = after_downtime(&rig, 0);
     rig.later(34 * DAY);
-    kafka_commit(&mut rig, "g", "new", 1);
     let mut rig = after_downtime(&rig, 0);
     assert_eq!(earliest(&mut rig), 1);
     rig.later(DAY);

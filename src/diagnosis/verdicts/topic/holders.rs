@@ -37,7 +37,7 @@ pub(super) fn finding(case: &Case<'_>) -> Option<Finding> {
         counted(held.partitions.len(), "partition")
     );
     Some(Lifetime.fact(Cause::HeldRecords, text).advise(
-        "They go when they are finished, on that date, or when space runs out. Each use of the \
-         topic moves the date of a group or queue.",
+        "They go when they are finished, on that date, or when space runs out. The date moves \
+         while a group or queue is in use.",
     ))
 }
