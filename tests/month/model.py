@@ -6,6 +6,9 @@ from typing import NamedTuple
 
 RETENTION, HOLD, OFFSETS = 7, 35, 400
 
+# The only Kafka group whose members have dropped a topic from their subscription.
+MOVED_GROUP = "indexer"
+
 # A segment takes records for a week, and is deleted whole.
 SEGMENT = 7
 
@@ -81,10 +84,16 @@ class Model:
         for key, reader in self.readers.items():
             self.readers[key] = reader._replace(used=max(it.used for it in self.readers.values() if it.name == reader.name))
 
+    def last_use(self, reader):
+        """The uptime from which the reader's hold in its topic counts."""
+        if reader.name == MOVED_GROUP:
+            return reader.used
+        return max(it.used for it in self.readers.values() if it.name == reader.name)
+
     def first_needed(self, topic, partition, clock, tolerance):
         """The index of the first record that the rule keeps, if its periods are longer by `tolerance`."""
         since, born = clock.uptime() - HOLD - tolerance, clock.day() - RETENTION - tolerance
-        held = [it.positions[partition] for it in self.readers.values() if it.topic == topic and it.used > since]
+        held = [it.positions[partition] for it in self.readers.values() if it.topic == topic and self.last_use(it) > since]
         held += [it.offset for it in self.failures if it.topic == topic and it.uptime > since]
         records, first_held = self.topics[topic][partition], min(held, default=float("inf"))
         return next((index for index, it in enumerate(records) if it.offset >= first_held or it.day > born), len(records))

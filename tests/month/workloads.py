@@ -38,7 +38,7 @@ PARTITIONS |= {queue.topic: 1 for queue in QUEUES}
 
 # `tracker` is off for three weeks, and `indexer` moves to another topic.
 TRACKER_IS_OFF = range(10, 31)
-INDEXER_MOVES_ON = 3
+INDEXER_MOVES_ON = 6
 
 
 def expect(found, expected, what):
@@ -77,6 +77,11 @@ class Shop:
             self.consume("weekly-report", "orders")
         if day % 31 == 1:
             self.run_script("monthly-close", "invoices")
+        # This script reads one of its topics less often than every five weeks.
+        if day % 7 == 5:
+            self.run_script("statistics", "invoices")
+        if day % 45 == 5:
+            self.run_script("statistics", "events-v2")
         if day % 365 == 1:
             self.read_table("yearly-audit")
 
