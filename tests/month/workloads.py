@@ -238,7 +238,9 @@ class Shop:
         allowed = {it.queue for it in kept if uptime - it.uptime < HOLD + SEGMENT + TOLERANCE}
         if day % CYCLE in TRACKER_IS_OFF:
             allowed.add("tracker")
-        # The broker cannot know that the move was intended.
-        if uptime - self.model.readers["indexer events"].used < HOLD + TOLERANCE:
-            allowed.add("indexer")
+        # The broker cannot know that a group leaves one of its topics unread on purpose.
+        for key in ("indexer events", "statistics events-v2"):
+            reader = self.model.readers.get(key)
+            if reader and uptime - reader.used < HOLD + TOLERANCE:
+                allowed.add(reader.name)
         return required, allowed
