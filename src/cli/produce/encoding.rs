@@ -101,7 +101,8 @@ pub(super) fn line_failure(place: &Place, line: &[u8], error: &LineError) -> Fai
 }
 
 /// Reads ahead through the file on stdin, and refuses it if the schemas cannot give one of its
-/// decoded lines its type or framing. Other faults are reported when their line is sent.
+/// decoded lines its type or framing, or if encoding one would lose fields. Other
+/// faults are reported when their line is sent.
 pub(super) fn check_file(encoders: &[Option<Encoder>; 2]) -> Result<(), Failure> {
     if encoders.iter().all(Option::is_none) {
         return Ok(());
@@ -126,7 +127,14 @@ fn first_refusal(
     mut input: impl BufRead,
 ) -> io::Result<Option<String>> {
     const ACCEPTED_MAX: usize = 1024;
-    let finders = ["key_type\"", "value_type\"", "_framing\"", "_schema_id\""].map(Finder::new);
+    let finders = [
+        "key_type\"",
+        "value_type\"",
+        "_framing\"",
+        "_schema_id\"",
+        "value_has_undecoded_fields\"",
+    ]
+    .map(Finder::new);
     // Parsing every line twice would slow the load, and most files have few different excerpts.
     let (mut line, mut accepted) = (Vec::new(), HashSet::new());
     for number in 1.. {

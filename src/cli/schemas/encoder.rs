@@ -119,10 +119,12 @@ impl Encoder {
         }
         if target.needs_message(shape) {
             let checked = self.named.check_message(part, target.message);
-            return match checked {
-                Err(reason) if shape.is_decoded => Err(format!("a decoded {name} needs {reason}")),
-                other => other,
-            };
+            match checked {
+                Err(reason) if shape.is_decoded => {
+                    return Err(format!("a decoded {name} needs {reason}"));
+                }
+                other => other?,
+            }
         }
         let checked = schema.check_type(shape, &target);
         checked.map_err(|error| format!("the {name} does not fit {label}: {error}"))
