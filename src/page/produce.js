@@ -77,7 +77,7 @@ function request([key, keyKind, keyVersion, , partition, valueKind, version, mes
     // The broker writes the schema id anew, and an old header would contradict it.
     if (subject) headers = headers.filter(([name]) => name !== `__${part}_schema_id`);
     // An edited copy keeps its type, and the place of its schema id.
-    if (subject && original?.kind === kind) Object.assign(record, original.shape, { key_sealed_base64: undefined, value_has_undecoded_fields: undefined });
+    if (subject && original?.kind === kind) Object.assign(record, original.shape, { key_encodes_differently: undefined, value_has_undecoded_fields: undefined });
     return subject;
   }
 

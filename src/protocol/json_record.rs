@@ -33,7 +33,8 @@ pub(crate) struct Origin {
     pub(crate) framing: Option<String>,
     pub(crate) message_indexes: Option<Vec<usize>>,
     pub(crate) has_undecoded_fields: bool,
-    pub(crate) sealed: Option<Vec<u8>>,
+    pub(crate) layout: Option<String>,
+    pub(crate) encodes_differently: bool,
 }
 
 #[cfg(feature = "schemas")]
@@ -45,7 +46,8 @@ impl Origin {
             framing: self.framing.as_deref().map(Framing::parse).transpose()?,
             indexes: self.message_indexes,
             has_undecoded_fields: self.has_undecoded_fields,
-            sealed: self.sealed,
+            layout: self.layout,
+            encodes_differently: self.encodes_differently,
         })
     }
 }
@@ -128,7 +130,9 @@ struct JsonFields {
     key_type: Option<String>,
     key_framing: Option<String>,
     key_message_indexes: Option<Vec<usize>>,
-    key_sealed_base64: Option<String>,
+    key_layout: Option<String>,
+    #[serde(default)]
+    key_encodes_differently: bool,
     key_error: Option<String>,
     #[serde(default, deserialize_with = "decoded")]
     value_schema_id: SchemaId,
@@ -145,14 +149,15 @@ fn decoded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SchemaId, D::Er
 }
 
 impl JsonFields {
-    fn take_origins(&mut self) -> Result<[Origin; 2], String> {
+    fn take_origins(&mut self) -> [Origin; 2] {
         let key = Origin {
             schema_id: self.key_schema_id,
             type_name: self.key_type.take(),
             framing: self.key_framing.take(),
             message_indexes: self.key_message_indexes.take(),
             has_undecoded_fields: false,
-            sealed: bytes("key_sealed", None, self.key_sealed_base64.take())?,
+            layout: self.key_layout.take(),
+            encodes_differently: self.key_encodes_differently,
         };
         let value = Origin {
             schema_id: self.value_schema_id,
@@ -160,9 +165,10 @@ impl JsonFields {
             framing: self.value_framing.take(),
             message_indexes: self.value_message_indexes.take(),
             has_undecoded_fields: self.value_has_undecoded_fields,
-            sealed: None,
+            layout: None,
+            encodes_differently: false,
         };
-        Ok([key, value])
+        [key, value]
     }
 
     /// What `consume --decode` decoded must be encoded again, and what it could not decode must not.
@@ -357,7 +363,7 @@ impl JsonRecord {
             kind: LineErrorKind::Schema,
             reason,
         })?;
-        let origins = fields.take_origins()?;
+        let origins = fields.take_origins();
         check_types(&origins, encodes)?;
         let text = |name, given, id| match (given, id) {
             (None, SchemaId::Absent) => Ok(None),
@@ -387,7 +393,7 @@ impl JsonRecord {
     #[cfg(feature = "cli")]
     pub(crate) fn origins_of(line: &[u8]) -> Option<[Origin; 2]> {
         let mut fields: JsonFields = serde_json::from_str(object_text(line).ok()?).ok()?;
-        fields.take_origins().ok()
+        Some(fields.take_origins())
     }
 
     /// Puts a header in place of those with its name, or else last. `None` only removes them.

@@ -3,16 +3,13 @@
 
 use prost_reflect::MessageDescriptor;
 
-use super::json::{Document, Order};
+use super::json::Document;
 use super::limits::{Error, quoted, refuse};
-use super::wire::{Framed, Framing, Guid};
-use super::{Dialect, Epoch, Parsed, Schema, Shape, avro, protobuf, sealed};
+use super::wire::{Framing, Guid};
+use super::{Dialect, Epoch, Parsed, Schema, Shape, avro, key_layout, protobuf};
 
 /// The first allocation for an encoded record, which most records fit.
 const RECORD_CAPACITY: usize = 1000;
-
-/// Of the JSON to which a key is decoded for a comparison.
-const KEY_JSON_BYTES_MAX: usize = 64 << 20;
 
 /// What the user has chosen for all keys or all values.
 #[derive(Debug, Clone, Copy)]
@@ -94,57 +91,8 @@ impl Schema {
     ) -> Result<Written, Error> {
         let root = self.root(shape, target)?;
         let mut written = root.start(shape, target)?;
-        // An edited key is another key, and does not open the stored bytes.
-        if let Some(bytes) = &shape.sealed
-            && let Some(stored) = sealed::open(bytes, &self.canonical_json(&root, document))
-            && let Some(payload) = self.payload_in(&stored, shape)
-        {
-            let mut kept = written.clone();
-            kept.bytes.extend_from_slice(payload);
-            // Another schema may read them differently.
-            if self.is_read_as(&kept, &root, document) {
-                return Ok(kept);
-            }
-        }
-        root.put_payload(document, &mut written.bytes)?;
+        root.put_payload(document, shape, &mut written.bytes)?;
         Ok(written)
-    }
-
-    /// The document as JSON that does not depend on how its value is spelled.
-    pub(super) fn canonical_json(&self, root: &Root<'_>, document: &Document<'_>) -> String {
-        let payload = root.payload(document);
-        let json = payload.and_then(|it| self.decode_as(Framed::without_id(&it), root));
-        let decoded = json
-            .as_deref()
-            .and_then(|it| Document::parse_stored(it).ok());
-        match decoded {
-            Some(decoded) => decoded.root.print(Order::Sorted),
-            None => document.root.print(Order::Sorted),
-        }
-    }
-
-    /// Whether the bytes have the value of the document, however that is spelled.
-    fn is_read_as(&self, written: &Written, root: &Root<'_>, document: &Document<'_>) -> bool {
-        let framed = match root.framing {
-            Framing::None => Some(Framed::without_id(&written.bytes)),
-            _ => Framed::of(&written.bytes, written.header.as_deref()),
-        };
-        framed
-            .and_then(|it| self.decode_as(it, root))
-            .is_some_and(|json| {
-                Document::parse_stored(&json).is_ok_and(|it| {
-                    self.canonical_json(root, &it) == self.canonical_json(root, document)
-                })
-            })
-    }
-
-    fn decode_as(&self, framed: Framed<'_>, root: &Root<'_>) -> Option<String> {
-        let message = match &root.kind {
-            RootKind::Protobuf(_, message) => Some(message.full_name()),
-            _ => None,
-        };
-        self.decode(&framed.preferring(message), KEY_JSON_BYTES_MAX)
-            .ok()
     }
 
     pub(super) fn root(&self, shape: &Shape, target: &Target) -> Result<Root<'_>, Error> {
@@ -152,6 +100,13 @@ impl Schema {
             refuse!(
                 "it has fields that were not decoded, and would be lost; decode it with a schema \
                  that declares them, or remove value_has_undecoded_fields to drop them"
+            );
+        }
+        if shape.encodes_differently {
+            refuse!(
+                "encoding would change its stored bytes, and so make it another key; print the \
+                 lines with `consume --raw-keys` and load them without a schema for keys, or \
+                 remove key_encodes_differently to store that other key"
             );
         }
         let wanted = shape.type_name.as_deref();
@@ -221,13 +176,12 @@ impl Root<'_> {
         Ok(written)
     }
 
-    /// `None` if the document does not fit.
-    pub(super) fn payload(&self, document: &Document<'_>) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
-        self.put_payload(document, &mut out).ok().map(|()| out)
-    }
-
-    fn put_payload(&self, document: &Document<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn put_payload(
+        &self,
+        document: &Document<'_>,
+        shape: &Shape,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Error> {
         match &self.kind {
             RootKind::Avro(types, branch, dialect) => {
                 let start = out.len();
@@ -240,7 +194,12 @@ impl Root<'_> {
                 }
             }
             RootKind::Protobuf(file, message) => file.encode(message, &document.root, out)?,
-            RootKind::Json => out.extend_from_slice(document.compact().as_bytes()),
+            RootKind::Json => {
+                let compact = document.compact();
+                let layout = shape.layout.as_deref();
+                let spelled = layout.and_then(|it| key_layout::apply(it, &compact));
+                out.extend_from_slice(spelled.as_deref().unwrap_or(&compact).as_bytes());
+            }
         }
         Ok(())
     }

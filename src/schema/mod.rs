@@ -14,12 +14,12 @@ mod encode;
 mod epoch;
 mod json;
 mod json_schema;
+mod key_layout;
 mod limits;
 mod names;
 mod number;
 mod protobuf;
 mod sample;
-mod sealed;
 mod shape;
 mod subject;
 #[cfg(test)]

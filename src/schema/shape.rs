@@ -1,11 +1,8 @@
 //! What the JSON of a key or value leaves out, so that a decoded record can be written again.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-
-use super::json::{Document, Order};
+use super::json::Document;
 use super::wire::{Framed, Framing};
-use super::{Epoch, Error, Parsed, Schema, Target, sealed};
+use super::{Epoch, Error, Parsed, Schema, Target, key_layout};
 use crate::util::json::Object;
 
 /// How a key or value was stored. The default is for JSON that has never been a record.
@@ -21,8 +18,11 @@ pub(crate) struct Shape {
     /// Whether a value has Protobuf fields that its JSON lacks. Its stored bytes are not kept,
     /// because they would still hold whatever a user removes from that JSON.
     pub(crate) has_undecoded_fields: bool,
-    /// The stored bytes of a key that encoding would change, [sealed] with its JSON.
-    pub(crate) sealed: Option<Vec<u8>>,
+    /// The [layout](key_layout) of a JSON key that is not compact.
+    pub(crate) layout: Option<String>,
+    /// Whether encoding a key's JSON would give other bytes. The stored ones are not kept, even
+    /// encrypted or hashed, because they would confirm a guess of a key that a user has removed.
+    pub(crate) encodes_differently: bool,
 }
 
 impl Shape {
@@ -44,8 +44,11 @@ impl Shape {
         if self.has_undecoded_fields {
             object.flag("value_has_undecoded_fields", true);
         }
-        if let Some(bytes) = &self.sealed {
-            object.text("key_sealed_base64", &STANDARD.encode(bytes));
+        if let Some(layout) = &self.layout {
+            object.text("key_layout", layout);
+        }
+        if self.encodes_differently {
+            object.flag("key_encodes_differently", true);
         }
     }
 }
@@ -69,19 +72,25 @@ impl Schema {
             framing: Some(framed.framing),
             indexes: None,
             has_undecoded_fields: false,
-            sealed: None,
+            layout: None,
+            encodes_differently: false,
         };
         let json = self.decode_noting(framed, bytes_max, Some(&mut shape))?;
         // Compaction and partitioners compare the bytes of keys.
         if is_key {
             shape.has_undecoded_fields = false;
-            shape.sealed = self.seal_unless_reproduced(&json, &shape, framed.bytes);
+            if !self.is_reproduced(&json, &shape, framed.bytes) {
+                if matches!(self.parsed, Parsed::Json(_)) {
+                    shape.layout = str::from_utf8(framed.payload).ok().map(key_layout::of);
+                }
+                shape.encodes_differently = !self.is_reproduced(&json, &shape, framed.bytes);
+            }
         }
         Ok((json, shape))
     }
 
-    /// `None` if encoding the JSON gives the payload of `stored`, or if no line can load that JSON.
-    fn seal_unless_reproduced(&self, json: &str, shape: &Shape, stored: &[u8]) -> Option<Vec<u8>> {
+    /// Whether encoding the JSON of a key gives the payload of `stored`.
+    fn is_reproduced(&self, json: &str, shape: &Shape, stored: &[u8]) -> bool {
         let target = Target {
             ids: None,
             framing: None,
@@ -89,19 +98,16 @@ impl Schema {
             is_key: true,
             epoch: Epoch::Unchecked,
         };
-        let document = Document::parse(json).ok()?;
-        let Ok(root) = self.root(shape, &target) else {
-            return sealed::seal(stored, &document.root.print(Order::Sorted));
+        let (Ok(document), Ok(root)) = (Document::parse(json), self.root(shape, &target)) else {
+            return false;
         };
-        let payload = root.payload(&document);
-        if payload.is_some() && self.payload_in(stored, shape) == payload.as_deref() {
-            return None;
-        }
-        sealed::seal(stored, &self.canonical_json(&root, &document))
+        let mut payload = Vec::new();
+        root.put_payload(&document, shape, &mut payload).is_ok()
+            && self.payload_in(stored, shape) == Some(&payload)
     }
 
     /// The stored bytes of a key or value without their schema id and message indexes.
-    pub(super) fn payload_in<'a>(&self, stored: &'a [u8], shape: &Shape) -> Option<&'a [u8]> {
+    fn payload_in<'a>(&self, stored: &'a [u8], shape: &Shape) -> Option<&'a [u8]> {
         if !shape.framing?.is_prefix() {
             return Some(stored);
         }

@@ -112,6 +112,11 @@ pub(crate) struct Args {
     #[arg(help_heading = "Schemas")]
     pub(super) decode: bool,
 
+    /// Print keys as they are stored, so that `produce --json` keeps their bytes
+    #[arg(long, requires = "decode")]
+    #[arg(help_heading = "Schemas")]
+    pub(super) raw_keys: bool,
+
     /// Decode with the schemas of this context only; . is the default context
     #[arg(long, value_name = "NAME", value_parser = context)]
     #[arg(help_heading = "Schemas")]

@@ -231,6 +231,7 @@ impl<'a> Run<'a> {
         encoded: Option<&Encoded<'_>>,
     ) -> Decoded {
         let decoded = match encoded {
+            _ if part == Part::Key && self.args.raw_keys => return None,
             Some(encoded) => encoded.decode_part(part, self.args.prints(Form::Json)),
             None if part == Part::Key || record.value.is_none() => return None,
             None => Err(NO_SCHEMA_ID.to_owned()),

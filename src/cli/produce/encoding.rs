@@ -101,7 +101,7 @@ pub(super) fn line_failure(place: &Place, line: &[u8], error: &LineError) -> Fai
 }
 
 /// Reads ahead through the file on stdin, and refuses it if the schemas cannot give one of its
-/// decoded lines its type or framing, or if encoding one would lose fields. Other
+/// decoded lines its type or framing, or if encoding one would change its key or lose fields. Other
 /// faults are reported when their line is sent.
 pub(super) fn check_file(encoders: &[Option<Encoder>; 2]) -> Result<(), Failure> {
     if encoders.iter().all(Option::is_none) {
@@ -132,6 +132,7 @@ fn first_refusal(
         "value_type\"",
         "_framing\"",
         "_schema_id\"",
+        "key_encodes_differently\"",
         "value_has_undecoded_fields\"",
     ]
     .map(Finder::new);

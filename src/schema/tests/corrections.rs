@@ -5,7 +5,6 @@ use std::cell::Cell;
 use fastrand::Rng;
 use prost_reflect::DynamicMessage;
 
-use super::super::sealed;
 use super::super::wire::{put_long, put_size};
 use super::conversion::random_fields;
 use super::*;
@@ -80,8 +79,8 @@ fn load(schema: &Schema, line: &str) -> [Result<Written, Error>; 2] {
     })
 }
 
-/// Checks the key and all of the value but its payload. Returns that payload, or `None` if the
-/// value is refused for its undecoded fields.
+/// Checks that the key is kept or refused, and all of the value but its payload. Returns that
+/// payload, or `None` if the value is refused for its undecoded fields.
 #[track_caller]
 fn reload(
     schema: &Schema,
@@ -93,12 +92,18 @@ fn reload(
     let stored = frame(framing, indexes, payload);
     let line = line_of(schema, &framed(&stored, framing).preferring(message));
     let [key, value] = load(schema, &line);
-    assert_eq!(key.unwrap(), stored, "{line}");
+    let is_key_refused = line.contains("key_encodes_differently");
+    if is_key_refused {
+        assert_says(&key.unwrap_err(), "--raw-keys");
+    } else {
+        assert_eq!(key.unwrap(), stored, "{line}");
+    }
     if line.contains("value_has_undecoded_fields") {
         assert_says(&value.unwrap_err(), "fields that were not decoded");
         return None;
     }
     let value = value.unwrap();
+    assert!(!is_key_refused || value != stored, "{line}");
     let (prefix, payload) = value.bytes.split_at(stored.bytes.len() - payload.len());
     assert!(stored.bytes.starts_with(prefix), "{line}");
     assert_eq!(value.header, stored.header, "{line}");
@@ -223,7 +228,7 @@ fn an_unedited_line_of_json_is_the_same_record() {
 }
 
 #[test]
-fn a_line_has_stored_bytes_only_where_encoding_would_not_do() {
+fn a_key_that_encoding_would_change_is_refused_until_the_line_allows_it() {
     let schema = payments();
     let line = |payload: &[u8]| {
         line_of(
@@ -231,31 +236,65 @@ fn a_line_has_stored_bytes_only_where_encoding_would_not_do() {
             &Framed::without_id(payload).preferring(Some("Paid")),
         )
     };
-    assert!(!line(&[8, 2, 0x28, 1]).contains("sealed"));
+    let [ordered, unordered] = [line(&[8, 2, 0x28, 1]), line(&[0x28, 1, 8, 2])];
+    let allowed = unordered.replace(r#","key_encodes_differently":true"#, "");
+    for line in [ordered, allowed] {
+        let [key, _] = load(&schema, &line);
+        assert_eq!(key.unwrap().bytes, [8, 2, 0x28, 1]);
+    }
+    let [key, _] = load(&schema, &unordered);
+    assert_says(&key.unwrap_err(), "another key");
+}
 
-    let unordered = line(&[0x28, 1, 8, 2]);
-    assert!(unordered.contains("key_sealed"));
-    let respelled = unordered.replace(r#""a":1"#, r#""a": "1""#);
-    assert_eq!(
-        load(&schema, &respelled)[0].as_ref().unwrap().bytes,
-        [0x28, 1, 8, 2]
-    );
-    let edited = unordered.replace(r#""a":1"#, r#""a":2"#);
-    assert_eq!(
-        load(&schema, &edited)[0].as_ref().unwrap().bytes,
-        [8, 4, 0x28, 1]
-    );
+/// The key that a line stores after `edit`, if its original was `stored`.
+fn json_key_after(stored: &str, edit: impl Fn(String) -> String) -> String {
+    let schema = parse(Language::Json, "{}");
+    let line = edit(line_of(&schema, &Framed::without_id(stored.as_bytes())));
+    let [key, _] = load(&schema, &line);
+    String::from_utf8(key.unwrap().bytes).unwrap()
+}
+
+#[test]
+fn a_json_key_keeps_its_spaces_and_its_escaped_characters() {
+    for stored in [
+        r#"{"id": 1, "tags": [true, null, {}], "sum": 1.50}"#,
+        r#"{"name": "Zo\u00eb \ud83d\ude00\u007f", "a \"b\": ": "c\\"}"#,
+        r#""\u00e9""#,
+        "{\r\n\t\"name\" : \"Zoë\"\r\n}\n",
+    ] {
+        assert_eq!(json_key_after(stored, |line| line), stored);
+    }
+}
+
+#[test]
+fn an_edited_json_key_keeps_the_layout_only_if_it_has_the_same_structure() {
+    let edited = |from, to| json_key_after(r#"{"id": 1}"#, |line| line.replace(from, to));
+    assert_eq!(edited(":1}", ":22}"), r#"{"id": 22}"#);
+    assert_eq!(edited(":1}", ":[1]}"), r#"{"id":[1]}"#);
+    assert_eq!(edited(":1}", r#":1,"b":2}"#), r#"{"id":1,"b":2}"#);
+    for layout in ["{_: 7}", "{_: _", "{_: _}}", "[_: _]", "{_: é}", ""] {
+        assert_eq!(edited("{_: _}", layout), r#"{"id":1}"#);
+    }
 }
 
 #[test]
 fn a_line_does_not_reveal_a_key_that_is_removed_from_it() {
-    let schema = parse(Language::Json, "{}");
-    let stored = br#"{"user": "anna"}"#;
-    let decoded = schema.decode_with_shape(&Framed::without_id(stored), true, 1 << 20);
-    let bytes = decoded.unwrap().1.sealed.unwrap();
-    assert!(!bytes.windows(4).any(|it| it == b"anna"));
-    assert_eq!(sealed::open(&bytes, r#"{"user":"x"}"#), None);
-    assert_eq!(sealed::open(&bytes, r#"{"user":"anna"}"#).unwrap(), stored);
+    let members = |schema: &Schema, stored: &[u8], message| {
+        let framed = Framed::without_id(stored).preferring(message);
+        let (_, shape) = schema.decode_with_shape(&framed, true, 1 << 20).unwrap();
+        let mut members = Vec::new();
+        object(&mut members, |object| shape.write_members(true, object));
+        String::from_utf8(members).unwrap()
+    };
+    let (json, protobuf) = (parse(Language::Json, "{}"), payments());
+    assert_eq!(
+        members(&json, br#"{"user": "anna"}"#, None),
+        members(&json, br#"{"customer": 482133}"#, None)
+    );
+    assert_eq!(
+        members(&protobuf, &[0x28, 1, 8, 2], Some("Paid")),
+        members(&protobuf, &[0x28, 0, 8, 0x80, 1], Some("Paid"))
+    );
 }
 
 #[test]

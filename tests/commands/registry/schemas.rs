@@ -178,6 +178,23 @@ fn json_lines_are_encoded_and_decoded_in_each_language() {
 }
 
 #[test]
+fn a_key_that_encoding_would_change_is_corrected_with_raw_keys() {
+    let (_dir, server) = start(&["--schema-writes"]);
+    transcript(
+        &server,
+        r#"echo '{}' >any.json; mb schemas register t-key any.json --type json; mb schemas register t-value any.json --type json => 1 1
+        printf '\0\0\0\0\1{"k": "%s"}\t\0\0\0\0\1{}\n' a '\/' | mb produce t -K '\t' 2>/dev/null; mb consume t --json | cut -d, -f4 >keys =>
+        mb consume t --decode --json >lines; cat lines => {...,"key_layout":"{_: _}","value":...} {...,"key_encodes_differently":true,...}
+        mb produce t --json --schema t-value --key-schema t-key <lines => ...line 2: ...--raw-keys...exit 1
+        sed s/key_encodes_differently/value_has_undecoded_fields/ lines >lossy; mb produce t --json --schema t-value --key-schema t-key <lossy => ...line 2: ...not decoded...exit 1
+        mb consume t --decode --raw-keys --json | mb produce t --json --schema t-value =>
+        mb consume t --json --from 2 | cut -d, -f4 | cmp - keys =>
+        head -1 lines | mb produce t --json --schema t-value --key-schema t-key =>
+        mb consume t --json --from 4 | cut -d, -f4 >last; head -1 keys | cmp - last =>"#,
+    );
+}
+
+#[test]
 fn a_record_that_does_not_decode_is_printed_with_the_reason() {
     let (_dir, server) = start(&["--schema-writes"]);
     transcript(
