@@ -389,13 +389,6 @@ impl JsonRecord {
         })
     }
 
-    /// Only the `origins` of a line, which is quicker than parsing it. `None` if it is malformed.
-    #[cfg(feature = "cli")]
-    pub(crate) fn origins_of(line: &[u8]) -> Option<[Origin; 2]> {
-        let mut fields: JsonFields = serde_json::from_str(object_text(line).ok()?).ok()?;
-        Some(fields.take_origins())
-    }
-
     /// Puts a header in place of those with its name, or else last. `None` only removes them.
     #[cfg(feature = "schemas")]
     pub(crate) fn replace_header(&mut self, name: &str, value: Option<Vec<u8>>) {

@@ -100,9 +100,8 @@ pub(super) fn line_failure(place: &Place, line: &[u8], error: &LineError) -> Fai
     ))
 }
 
-/// Reads ahead through the file on stdin, and refuses it if the schemas cannot give one of its
-/// decoded lines its type or framing, or if encoding one would change its key or lose fields. Other
-/// faults are reported when their line is sent.
+/// Reads ahead through the file on stdin, and refuses it if what `consume --decode` says about one
+/// of its lines rules out these schemas. Other faults are reported when their line is sent.
 pub(super) fn check_file(encoders: &[Option<Encoder>; 2]) -> Result<(), Failure> {
     if encoders.iter().all(Option::is_none) {
         return Ok(());
@@ -132,6 +131,7 @@ fn first_refusal(
         "value_type\"",
         "_framing\"",
         "_schema_id\"",
+        "_error\"",
         "key_encodes_differently\"",
         "value_has_undecoded_fields\"",
     ]
@@ -155,8 +155,16 @@ fn first_refusal(
         if accepted.len() < ACCEPTED_MAX && excerpt.len() <= EXCERPT_BYTES_MAX {
             accepted.insert(excerpt);
         }
-        let origins = without_mark(&line).ok().and_then(JsonRecord::origins_of);
-        for (encoder, origin) in encoders.iter().zip(origins.into_iter().flatten()) {
+        let has_schema = encoders.each_ref().map(Option::is_some);
+        let origins = match without_mark(&line).map(|it| JsonRecord::parse_for(it, has_schema)) {
+            Ok(Ok(record)) => record.origins,
+            Ok(Err(LineError {
+                kind: LineErrorKind::Schema,
+                reason,
+            })) => return Ok(Some(format!("{}: {reason}", Place::Line(number)))),
+            _ => continue,
+        };
+        for (encoder, origin) in encoders.iter().zip(origins) {
             if let Some(encoder) = encoder.as_ref().filter(|_| origin != Origin::default())
                 && let Err(reason) = checked_shape(encoder, origin)
             {
