@@ -1,5 +1,7 @@
 //! What the JSON of a key or value leaves out, so that a decoded record can be written again.
 
+use prost_reflect::MessageDescriptor;
+
 use super::json::Document;
 use super::wire::{Framed, Framing};
 use super::{Epoch, Error, Parsed, Schema, Target, key_layout};
@@ -79,22 +81,28 @@ impl Schema {
         // Compaction and partitioners compare the bytes of keys.
         if is_key {
             shape.has_undecoded_fields = false;
-            if !self.is_reproduced(&json, &shape, framed.bytes) {
+            if !self.is_reproduced(&json, &shape, framed, bytes_max) {
                 if matches!(self.parsed, Parsed::Json(_)) {
                     shape.layout = str::from_utf8(framed.payload).ok().map(key_layout::of);
                 }
-                shape.encodes_differently = !self.is_reproduced(&json, &shape, framed.bytes);
+                shape.encodes_differently = !self.is_reproduced(&json, &shape, framed, bytes_max);
             }
         }
         Ok((json, shape))
     }
 
-    /// Whether encoding the JSON of a key gives the payload of `stored`.
-    fn is_reproduced(&self, json: &str, shape: &Shape, stored: &[u8]) -> bool {
+    /// Whether encoding the JSON of a key gives its stored payload.
+    fn is_reproduced(&self, json: &str, shape: &Shape, framed: &Framed, bytes_max: usize) -> bool {
+        let message = match &self.parsed {
+            Parsed::Protobuf(file) if shape.type_name.is_none() => {
+                file.message_of(framed, bytes_max)
+            }
+            _ => None,
+        };
         let target = Target {
             ids: None,
             framing: None,
-            message: None,
+            message: message.as_ref().map(MessageDescriptor::full_name),
             is_key: true,
             epoch: Epoch::Unchecked,
         };
@@ -103,7 +111,7 @@ impl Schema {
         };
         let mut payload = Vec::new();
         root.put_payload(&document, shape, &mut payload).is_ok()
-            && self.payload_in(stored, shape) == Some(&payload)
+            && self.payload_in(framed.bytes, shape) == Some(&payload)
     }
 
     /// The stored bytes of a key or value without their schema id and message indexes.

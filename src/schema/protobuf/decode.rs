@@ -37,6 +37,15 @@ impl File {
         Ok(printed.out)
     }
 
+    /// The message as which [`Self::decode`] reads a record, even if others fit too.
+    pub(in crate::schema) fn message_of(
+        &self,
+        framed: &Framed,
+        max: usize,
+    ) -> Option<MessageDescriptor> {
+        self.identify(framed, max).ok().map(|found| found.message)
+    }
+
     /// Limits the work of parsing this many bytes.
     pub(super) fn check_steps(&self, bytes: usize) -> Result<(), Error> {
         let steps = bytes.saturating_mul(self.widest) / 32;

@@ -187,10 +187,23 @@ fn a_key_that_encoding_would_change_is_corrected_with_raw_keys() {
         mb consume t --decode --json >lines; cat lines => {...,"key_layout":"{_: _}","value":...} {...,"key_encodes_differently":true,...}
         mb produce t --json --schema t-value --key-schema t-key <lines => ...line 2: ...--raw-keys...exit 1
         sed s/key_encodes_differently/value_has_undecoded_fields/ lines >lossy; mb produce t --json --schema t-value --key-schema t-key <lossy => ...line 2: ...not decoded...exit 1
+        { head -1 lines; head -1 lines | sed 's/}$/,"value_error":"x"}/'; } >failed; mb produce t --json --schema t-value --key-schema t-key <failed => ...line 2: its value was not decoded...exit 1
         mb consume t --decode --raw-keys --json | mb produce t --json --schema t-value =>
         mb consume t --json --from 2 | cut -d, -f4 | cmp - keys =>
         head -1 lines | mb produce t --json --schema t-value --key-schema t-key =>
         mb consume t --json --from 4 | cut -d, -f4 >last; head -1 keys | cmp - last =>"#,
+    );
+}
+
+#[test]
+fn a_key_without_indexes_that_fits_several_messages_is_written_again() {
+    let (_dir, server) = start(&["--schema-writes"]);
+    transcript(
+        &server,
+        r#"echo 'syntax = "proto3"; message Key { int32 id = 1; } message Order { int32 id = 1; }' >k.proto; mb schemas register t-key k.proto => 1
+        printf '\0\0\0\0\1\10\7\tv\n' | mb produce t -K '\t' 2>/dev/null; mb consume t --decode --json 2>/dev/null >line; grep -c key_type line => 0 exit 1
+        mb produce t --json --key-schema t-key --key-message Key <line =>
+        mb consume t --json | cut -d, -f4 | uniq | wc -l | tr -d ' ' => 1"#,
     );
 }
 
